@@ -335,7 +335,7 @@ fn invalid_batches_cannot_be_decoded() {
                 .iter()
                 .map(|&zxid| keepright_zab::Entry { zxid, txn: 7_u32 }),
         );
-        postcard::from_bytes::<keepright_zab::Batch<u32>>(&postcard::to_stdvec(&entries).unwrap())
+        postcard::from_bytes::<keepright_zab::Batch<u32>>(&postcard::to_vec(&entries).unwrap())
             .is_ok()
     };
     assert!(is_valid(&[z(1, 1), z(1, 2)]));

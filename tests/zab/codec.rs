@@ -343,7 +343,7 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
         );
         for command in out {
             if let Command::Save(storage) = command {
-                let bytes = postcard::to_stdvec(&storage).expect("encoding succeeds");
+                let bytes = postcard::to_vec(&storage).expect("encoding succeeds");
                 assert_eq!(postcard::from_bytes(&bytes), Ok(storage));
             }
         }
@@ -379,7 +379,7 @@ fn message_survives_encoding_and_decoding() {
         let random = &mut random;
         let now = None;
         let message = Forger { random, zxids, now }.message();
-        let bytes = postcard::to_stdvec(&message).expect("encoding succeeds");
+        let bytes = postcard::to_vec(&message).expect("encoding succeeds");
         assert_eq!(postcard::from_bytes(&bytes), Ok(message));
     });
 }
@@ -392,7 +392,7 @@ fn truncated_message_is_an_error() {
         let random = &mut random;
         let now = None;
         let message = Forger { random, zxids, now }.message();
-        let bytes = postcard::to_stdvec(&message).expect("encoding succeeds");
+        let bytes = postcard::to_vec(&message).expect("encoding succeeds");
         for end in 0..bytes.len() {
             assert!(postcard::from_bytes::<Message<Writes>>(&bytes[..end]).is_err());
         }

@@ -1,9 +1,8 @@
-//! Checks the other platforms from Linux. It needs micromamba, and Debian's packages for Arm.
+//! Checks the other platforms from Linux. It needs rustup, micromamba, and Debian's packages for Arm.
 
 use crate::steps::{self, Options, Step};
 use crate::tools;
 use anyhow::{Context, Result, ensure};
-use std::env;
 use std::path::PathBuf;
 use xshell::{Cmd, Shell, cmd};
 
@@ -52,11 +51,7 @@ fn arm(sh: &Shell, _: &Options) -> Result<()> {
     const TARGET: &str = "aarch64-unknown-linux-gnu";
     tools::install(sh, "debian", "aarch64")?;
     for package in ["keepright-check", "keepright"] {
-        // The toolchain has only the source of this target's standard library.
-        cargo(sh, "build", TARGET)?
-            .args(["-p", package, "-Zbuild-std"])
-            .env("RUSTC_BOOTSTRAP", "1")
-            .run()?;
+        cargo(sh, "build", TARGET)?.args(["-p", package]).run()?;
     }
     let programs = directory(sh, TARGET).join(TARGET).join("debug");
     let test = cmd!(sh, "python3 tests/smoke.py {programs} qemu-aarch64")
@@ -72,17 +67,12 @@ fn directory(sh: &Shell, target: &str) -> PathBuf {
     tools::target(sh).join("cross").join(target)
 }
 
-/// Returns an unoptimized, incremental Cargo command, from the toolchain for other targets.
+/// Returns an unoptimized, incremental Cargo command for another target.
 fn cargo<'a>(sh: &'a Shell, action: &str, target: &str) -> Result<Cmd<'a>> {
-    let bin = tools::install(sh, "conda", "cross")?;
-    let host = env::consts::ARCH.to_uppercase();
-    let command = cmd!(
-        sh,
-        "{bin}/cargo {action} --locked --keep-going --target {target}"
-    );
+    tools::add_target(sh, target)?;
+    let command = cmd!(sh, "cargo {action} --locked --keep-going --target {target}");
     Ok(command
         .args(["--quiet", "--message-format=short"])
-        .env("RUSTC", bin.join("rustc"))
         .env("CARGO_TARGET_DIR", directory(sh, target))
         .env("CARGO_INCREMENTAL", "1")
         .env("CARGO_PROFILE_DEV_OPT_LEVEL", "0")
@@ -90,9 +80,5 @@ fn cargo<'a>(sh: &'a Shell, action: &str, target: &str) -> Result<Cmd<'a>> {
         .env(
             "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER",
             "aarch64-linux-gnu-gcc",
-        )
-        .env(
-            format!("CARGO_TARGET_{host}_UNKNOWN_LINUX_GNU_LINKER"),
-            "gcc",
         ))
 }

@@ -104,55 +104,36 @@ pub fn cargo_plugin<'a>(sh: &'a Shell, name: &str) -> Result<Cmd<'a>> {
     Ok(cmd!(sh, "{root}/bin/cargo-{name} {name}"))
 }
 
-/// Returns an LLVM program of the compiler's major version, which defines the format of profiles.
+/// Returns a program of the compiler's own LLVM, which defines the format of profiles. Installs it if
+/// it is missing.
 pub fn llvm(sh: &Shell, name: &str) -> Result<PathBuf> {
-    const HINT: &str = "run `rustup component add llvm-tools`";
-
-    let host = compiler_property(sh, "host")?;
-    let sysroot = cmd!(sh, "rustc --print sysroot").read()?;
-    let bundled = PathBuf::from(format!("{sysroot}/lib/rustlib/{host}/bin/{name}"));
-    if bundled.exists() {
-        return Ok(bundled);
+    let libraries = PathBuf::from(cmd!(sh, "rustc --print target-libdir").read()?);
+    let program = libraries.with_file_name("bin").join(name);
+    if !program.exists() {
+        let add = cmd!(sh, "rustup component add llvm-tools").run();
+        add.with_context(|| format!("{name} is missing, and rustup cannot install it"))?;
     }
-    ensure!(exists("micromamba"), "{name} is missing; {HINT}");
-    let program = install(sh, "conda", "llvm-tools")?.join(name);
-    let version = compiler_property(sh, "LLVM version")?;
-    let major = version.split('.').next().unwrap_or_default();
-    let banner = cmd!(sh, "{program} --version").read()?;
-    ensure!(
-        banner.contains(&format!("version {major}.")),
-        "{} does not match the compiler's LLVM {version}; {HINT}",
-        program.display()
-    );
     Ok(program)
 }
 
-/// Returns a field of `rustc --version --verbose`.
-pub fn compiler_property(sh: &Shell, name: &str) -> Result<String> {
-    let text = cmd!(sh, "rustc --version --verbose").read()?;
-    text.lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-        .map(str::to_owned)
-        .with_context(|| format!("rustc has reported no {name}"))
+/// Installs the standard library of `target` if it is missing.
+pub fn add_target(sh: &Shell, target: &str) -> Result<()> {
+    if !sh.path_exists(cmd!(sh, "rustc --print target-libdir --target {target}").read()?) {
+        let add = cmd!(sh, "rustup target add {target}").run();
+        add.with_context(|| format!("Rust lacks {target}, and rustup cannot install it"))?;
+    }
+    Ok(())
 }
 
 /// Builds the book, including the WebAssembly module of its lessons.
 pub fn book(sh: &Shell) -> Result<()> {
     book_pages(sh)?;
     const TARGET: &str = "wasm32-unknown-unknown";
-    let mut path = sh.var("PATH")?;
-    if !sh.path_exists(cmd!(sh, "rustc --print target-libdir --target {TARGET}").read()?) {
-        ensure!(
-            exists("micromamba"),
-            "the lessons need another Rust target; run `rustup target add {TARGET}`"
-        );
-        path = format!("{}:{path}", install(sh, "conda", "wasm")?.display());
-    }
+    add_target(sh, TARGET)?;
     cmd!(
         sh,
         "cargo rustc --locked -p keepright-web --crate-type cdylib --profile web --target {TARGET}"
     )
-    .env("PATH", path)
     .run()?;
     let module = sh.read_binary_file(target(sh).join(TARGET).join("web/keepright_web.wasm"))?;
     let script = format!(

@@ -7,7 +7,6 @@ use keepright_security::kerberos::{Initiator, Login};
 use keepright_security::tls::{Store, TlsError, store};
 use keepright_types::Zxid;
 use rustls::ClientConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use std::io::{self, ErrorKind};
@@ -43,7 +42,7 @@ impl Connector {
     ///
     /// Returns an error if a file is unreadable or invalid, or if its password is wrong.
     pub fn with_tls(ca: &Store, cert: Option<&Store>) -> Result<Self, TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(keepright_security::tls::provider());
         let (_, roots) = store::authorities(ca)?;
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?

@@ -87,7 +87,7 @@ proptest! {
         assert_prefix_free::<VecDeque<u8>>(&prefixes(&elements))?;
         assert_prefix_free::<Arc<[u8]>>(&prefixes(&elements))?;
         assert_prefix_free::<Box<[u8]>>(&prefixes(&elements))?;
-        assert_prefix_free::<SmallVec<[u8; 2]>>(&prefixes(&elements))?;
+        assert_prefix_free::<SmallVec<u8, 2>>(&prefixes(&elements))?;
         assert_prefix_free::<BTreeSet<u16>>(&prefixes(&ascending))?;
         assert_prefix_free::<BTreeMap<u16, u8>>(&prefixes(&entries))?;
         let text = |part: &Vec<u8>| part.iter().map(|n| char::from(b'a' + n)).collect::<String>();

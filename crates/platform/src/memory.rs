@@ -19,7 +19,7 @@ pub fn measure() -> Option<(u64, u64)> {
     return detect(&|path| std::fs::read_to_string(path).ok());
     #[cfg(not(target_os = "linux"))]
     {
-        let mut system = sysinfo::System::new();
+        let mut system = sysinfo::System::new().ok()?;
         system.refresh_memory_specifics(sysinfo::MemoryRefreshKind::nothing().with_ram());
         let total = Some(system.total_memory()).filter(|bytes| *bytes > 0)?;
         Some((total, total.saturating_sub(system.available_memory())))

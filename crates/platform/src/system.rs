@@ -7,7 +7,7 @@ pub fn host_name() -> Option<String> {
     #[cfg(target_os = "linux")]
     return Some(read_proc("sys/kernel/hostname")?.trim().to_owned());
     #[cfg(not(target_os = "linux"))]
-    sysinfo::System::host_name()
+    sysinfo::System::host_name().ok()
 }
 
 /// Returns the id that Linux generated when it booted, and the time since then. Returns `None` on

@@ -102,7 +102,7 @@ pub(crate) fn inspect<T>(pid: Option<sysinfo::Pid>, read: fn(&sysinfo::Process) 
     let values = sysinfo::ProcessRefreshKind::nothing()
         .with_cpu()
         .with_memory();
-    let mut system = sysinfo::System::new();
+    let mut system = sysinfo::System::new().ok()?;
     system.refresh_processes_specifics(sysinfo::ProcessesToUpdate::Some(&[pid]), false, values);
     system.process(pid).map(read)
 }

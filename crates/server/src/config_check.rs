@@ -195,7 +195,7 @@ pub fn listeners(config: &Config) -> Vec<String> {
     let own = members.and_then(|members| members.servers().get(&config.my_id));
     for address in own.into_iter().flat_map(|own| &own.addresses) {
         let host = address.peer.host.as_str();
-        let host = Some(host).filter(|_| !config.peers.listen_on_all_ips);
+        let host = (!config.peers.listen_on_all_ips).then_some(host);
         put("other servers", "UDP", host, address.peer.port);
     }
     let mut http = |purpose, protocol, HttpAddress { host, port, .. }: &HttpAddress| {

@@ -302,25 +302,25 @@ mod tests {
     use keepright_data::znode::TxnBody;
 
     /// Decodes an empty multi that is nested in a million other multis.
-    fn read_nested<T: Serialize + for<'de> Deserialize<'de>>(empty: &T) -> postcard::Result<T> {
-        let empty = postcard::to_stdvec(empty)?;
+    fn read_nested<T: Serialize + for<'de> Deserialize<'de>>(empty: &T) -> Option<T> {
+        let empty = postcard::to_vec(empty).unwrap();
         assert_eq!(
             empty.len(),
             2,
             "one byte for the variant and one for the length"
         );
         let of_one = [empty[0], 1].repeat(1_000_000);
-        postcard::from_bytes(&[of_one, empty].concat())
+        postcard::from_bytes(&[of_one, empty].concat()).ok()
     }
 
     #[test]
     fn nested_multis_are_rejected_without_stack_overflow() {
-        assert!(read_nested(&TxnBody::Multi(Vec::new())).is_err());
-        assert!(read_nested(&Request::Multi(Vec::new())).is_err());
-        assert!(read_nested(&Request::MultiRead(Vec::new())).is_err());
+        assert!(read_nested(&TxnBody::Multi(Vec::new())).is_none());
+        assert!(read_nested(&Request::Multi(Vec::new())).is_none());
+        assert!(read_nested(&Request::MultiRead(Vec::new())).is_none());
         // The failures above do not affect the decoding of a valid multi.
         let one = TxnBody::Multi(vec![TxnBody::Activate]);
-        let bytes = postcard::to_stdvec(&one).unwrap();
+        let bytes = postcard::to_vec(&one).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok(one));
     }
 }

@@ -279,11 +279,8 @@ mod tests {
     #[test]
     fn serialization_matches_im() {
         let list: Vector<u8> = (1..4).collect();
-        let bytes = postcard::to_stdvec(&list).expect("it can be written");
-        assert_eq!(
-            bytes,
-            postcard::to_stdvec(&*list).expect("it can be written")
-        );
+        let bytes = postcard::to_vec(&list).expect("it can be written");
+        assert_eq!(bytes, postcard::to_vec(&*list).expect("it can be written"));
         assert_eq!(postcard::from_bytes::<Vector<u8>>(&bytes), Ok(list));
     }
 }

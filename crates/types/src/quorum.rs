@@ -397,7 +397,7 @@ mod tests {
             prop_assert_eq!((set.len(), set.is_empty()), (one.len(), one.is_empty()));
             prop_assert_eq!(set.union(&of(&other)), of(&(&one | &other)));
             prop_assert_eq!(set.intersection(&of(&other)), of(&(&one & &other)));
-            let bytes = postcard::to_allocvec(&set).unwrap();
+            let bytes = postcard::to_vec(&set).unwrap();
             prop_assert_eq!(&postcard::from_bytes::<ServerSet>(&bytes).unwrap(), &set);
             for id in &other {
                 prop_assert_eq!(set.clone().insert(*id), !one.contains(id));

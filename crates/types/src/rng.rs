@@ -1,7 +1,7 @@
 //! A seeded random number generator, so that a simulated run can be replayed.
 
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng as _, SeedableRng};
 
 /// A generator whose output depends only on its seed, on every platform.
 #[derive(Clone, Debug)]

@@ -400,8 +400,8 @@ mod tests {
                 assert_eq!(map.get(&value), std_map.get(&value));
                 assert_eq!(format!("{map:?}{set:?}"), format!("{std_map:?}{std_set:?}"));
             }
-            let bytes = postcard::to_stdvec(&(std_map, std_set))?;
-            assert_eq!(postcard::to_stdvec(&(&map, &set))?, bytes);
+            let bytes = postcard::to_vec(&(std_map, std_set))?;
+            assert_eq!(postcard::to_vec(&(&map, &set))?, bytes);
             assert_eq!(postcard::from_bytes(&bytes), Ok((map, set)));
         }
     }

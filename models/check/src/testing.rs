@@ -191,9 +191,11 @@ fn assert_replays_identically(name: &str, report: &TraceReport) {
 
 /// Asserts that `text` fits the width of a terminal.
 pub fn assert_narrow(text: &str) {
+    let program = std::env::args().next().expect("a test has a path");
+    // Neither a URL nor the path of this program can be wrapped.
     for line in text.lines() {
-        // A URL cannot be wrapped.
-        let is_address = line.trim_start().starts_with("http://");
+        let word = line.trim().trim_end_matches(" \\");
+        let is_address = word.starts_with("http://") || word == program;
         let width = line.chars().count();
         assert!(width <= columns() || is_address, "{width} columns: {line}");
     }

@@ -2,6 +2,7 @@
 //!
 //! Run them with `cargo test -p keepright-check`, which also builds the programs.
 
+use keepright_test_support::profile_directory;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -11,8 +12,7 @@ use std::time::{Duration, Instant};
 use tempfile::tempdir;
 
 fn example(name: &str) -> Command {
-    let test = std::env::current_exe().unwrap();
-    let path = test.ancestors().nth(2).unwrap().join("examples").join(name);
+    let path = profile_directory().join("examples").join(name);
     let path = path.with_extension(std::env::consts::EXE_EXTENSION);
     assert!(path.exists(), "run `cargo test -p keepright-check`");
     Command::new(path)

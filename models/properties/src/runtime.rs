@@ -49,11 +49,11 @@ pub struct Step {
     /// The server after the step.
     pub process: Process,
     /// The messages that the server sent.
-    pub sent: SmallVec<[Envelope; 2]>,
+    pub sent: SmallVec<Envelope, 2>,
     /// The timer commands in order: a duration for a timer that is set, `None` for one that is
     /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
     /// scheduler follows them.
-    pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
+    pub timers: SmallVec<(Timer, Option<Duration>), 4>,
     /// Whether the server sent a message that depends on data that is not durable yet.
     pub sent_before_durable: bool,
     /// Whether the server acknowledged an epoch despite its promise for a later one.

@@ -15,6 +15,7 @@ use keepright_engine::explore::flags::Flags;
 use keepright_engine::explore::registry::{
     self, AnyCase, Case, Configuration, Definition, Description, Entry,
 };
+use std::convert::Infallible;
 use std::sync::Arc;
 
 /// The reason why a command could not select or run a protocol.
@@ -26,9 +27,12 @@ pub enum Error {
     /// An operation on the named file or socket failed.
     #[error("{0}: {1}")]
     Io(String, std::io::Error),
-    /// A message could not be encoded or decoded.
+    /// A message could not be encoded.
+    #[error("cannot encode a message: {0}")]
+    Encode(#[from] postcard::SerializerError<Infallible, Infallible>),
+    /// A message could not be decoded.
     #[error("invalid message: {0}")]
-    Message(#[from] postcard::Error),
+    Decode(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
     /// The named protocol did not respond within the given number of seconds.
     #[error("no response from {0} within {1} s")]
     Timeout(&'static str, u64),
@@ -49,7 +53,7 @@ pub struct Kind {
     pub invariants: Vec<Property>,
     /// Returns the cost of the first command and, for a protocol with a log, of the second.
     pub cost: fn() -> (Cost, Option<Cost>),
-    pub(crate) deploy: Option<fn() -> postcard::Result<Deployment>>,
+    pub(crate) deploy: Option<fn() -> Result<Deployment, Error>>,
     ids: Vec<InvariantIds>,
     claims: Vec<(Property, Bounds)>,
     mutants: Vec<Case<(), Bounds>>,

@@ -7,7 +7,7 @@ use super::environment::client;
 use super::kind::{Error, Kind};
 use super::protocol::Protocol;
 use keepright_platform::outln;
-use postcard::{from_bytes, to_stdvec};
+use postcard::{from_bytes, to_vec};
 use serde::{Serialize, de::DeserializeOwned};
 use stateright::actor::{Actor, Command, Id, Out, spawn};
 use std::borrow::Cow;
@@ -48,14 +48,14 @@ pub(crate) struct Deployment {
     /// The client's requests, each with its receiver.
     requests: Vec<(Id, Bytes)>,
     /// Describes a response.
-    describe: fn(&[u8]) -> postcard::Result<String>,
+    describe: fn(&[u8]) -> Result<String, Error>,
 }
 
 type Bytes = Vec<u8>;
 
 /// A server with its state. Its second argument is [`OnUdp::addresses`]. It fails if the input
 /// cannot be decoded.
-type Handler = Box<dyn FnMut(Input<'_>, &[Id], &mut Out<OnUdp>) -> postcard::Result<()> + Send>;
+type Handler = Box<dyn FnMut(Input<'_>, &[Id], &mut Out<OnUdp>) -> Result<(), Error> + Send>;
 
 enum Input<'a> {
     Start,
@@ -79,7 +79,7 @@ impl<P> Deployable for P where
 }
 
 impl Deployment {
-    pub fn of<P: Deployable>() -> postcard::Result<Self> {
+    pub fn of<P: Deployable>() -> Result<Self, Error> {
         let bounds = P::INFO.bounds[0];
         let protocol = P::new(&bounds, None);
         let mut deployment = Self {
@@ -92,7 +92,7 @@ impl Deployment {
             deployment.servers.push(server);
         }
         for (dst, request) in protocol.requests(1) {
-            deployment.requests.push((dst, to_stdvec(&request)?));
+            deployment.requests.push((dst, to_vec(&request)?));
         }
         Ok(deployment)
     }
@@ -165,10 +165,10 @@ fn handler<P: Deployable>(protocol: P, id: Id) -> Handler {
         }
         for command in mem::take(&mut out) {
             match command {
-                Command::Send(dst, message) => encoded.send(address(dst), to_stdvec(&message)?),
-                Command::Save(storage) => encoded.save(to_stdvec(&storage)?),
-                Command::SetTimer(timer, delay) => encoded.set_timer(to_stdvec(&timer)?, delay),
-                Command::CancelTimer(timer) => encoded.cancel_timer(to_stdvec(&timer)?),
+                Command::Send(dst, message) => encoded.send(address(dst), to_vec(&message)?),
+                Command::Save(storage) => encoded.save(to_vec(&storage)?),
+                Command::SetTimer(timer, delay) => encoded.set_timer(to_vec(&timer)?, delay),
+                Command::CancelTimer(timer) => encoded.cancel_timer(to_vec(&timer)?),
                 Command::ChooseRandom(..) => unreachable!("the protocols use no random choices"),
             }
         }

@@ -11,7 +11,7 @@ use super::raft::Raft;
 use super::two_phase::TwoPhase;
 use keepright_engine::search::engine::{self, Limits, Progress};
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng as _, SeedableRng};
 use stateright::actor::Id;
 use stateright::{Checker, Model};
 

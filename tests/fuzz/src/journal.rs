@@ -42,7 +42,7 @@ pub const JOURNALS: Target = Target {
             };
             let _ = journal::read_header(content);
             if let Ok(record) = journal::read_record(content) {
-                let again = postcard::to_stdvec(&record.input).expect("in memory");
+                let again = postcard::to_vec(&record.input).expect("in memory");
                 assert_eq!(postcard::from_bytes(&again), Ok(record.input));
             }
             rest = after.to_vec();

@@ -4,7 +4,7 @@
 
 use super::ALL;
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng as _, SeedableRng};
 
 /// The default number of mutations per seed input. The variable `ROUNDS` overrides it.
 const ROUNDS: usize = 200;

@@ -102,10 +102,10 @@ pub const STREAMS: Target = Target {
         let tree = Tree::default();
         let items = tree
             .znodes_to_send()
-            .map(|znode| postcard::to_stdvec(&(1u8, znode)));
+            .map(|znode| postcard::to_vec(&(1u8, znode)));
         let chunk = items.flat_map(|item| item.expect("in memory")).collect();
         let rest = [Frame::Chunk(1, [0; 16], Some(chunk)), Frame::End(1)];
-        let encode = |frame: &Frame| postcard::to_stdvec(frame).expect("in memory");
+        let encode = |frame: &Frame| postcard::to_vec(frame).expect("in memory");
         let seed = |message: PeerMsg| {
             let first = [
                 Frame::Message(message.clone()),
@@ -166,7 +166,7 @@ pub const MESSAGES: Target = Target {
         for (number, server) in SERVERS.iter().enumerate() {
             let received = server.inputs.iter().filter_map(|input| match input {
                 Input::Peer(from, message) => {
-                    let bytes = postcard::to_stdvec(message).expect("in memory");
+                    let bytes = postcard::to_vec(message).expect("in memory");
                     Some([vec![from.0 as u8], bytes].concat())
                 }
                 _ => None,
@@ -191,7 +191,7 @@ pub const MESSAGES: Target = Target {
             let Ok(message) = postcard::from_bytes::<PeerMsg>(message) else {
                 continue;
             };
-            let again = postcard::to_stdvec(&message).expect("in memory");
+            let again = postcard::to_vec(&message).expect("in memory");
             assert_eq!(postcard::from_bytes(&again).as_ref(), Ok(&message));
             server.step(Input::Peer(ServerId(u64::from(*from)), message));
             server.step(Input::Timeout(Timer::Zab(keepright_zab::Timer::Heartbeat)));

@@ -61,6 +61,14 @@ pub fn root() -> &'static Path {
         .expect("the folder of the tests is in it")
 }
 
+/// Returns the directory in which Cargo puts the binaries of the running test, such as `target/debug`.
+pub fn profile_directory() -> PathBuf {
+    let test = std::env::current_exe().expect("a test is a program");
+    let build = test.ancestors().find(|it| it.ends_with("build"));
+    let profile = build.and_then(Path::parent);
+    profile.expect("a test is below PROFILE/build").to_owned()
+}
+
 /// Returns the path of a binary of another crate in this workspace, and builds it if it is out of
 /// date. Cargo gives a test only the paths of its own crate's binaries.
 ///
@@ -68,11 +76,7 @@ pub fn root() -> &'static Path {
 ///
 /// Panics if the build fails.
 pub fn program(name: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("a test is a program");
-    let profile = test
-        .ancestors()
-        .nth(2)
-        .expect("it is in target/PROFILE/deps");
+    let profile = profile_directory();
     let program = profile
         .join(name)
         .with_extension(std::env::consts::EXE_EXTENSION);

@@ -1,7 +1,6 @@
 //! Tests the AdminServer, the status page and the Prometheus endpoint.
 
 use super::*;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
@@ -45,7 +44,7 @@ pub fn ask_securely(port: u16, request: &str) -> io::Result<String> {
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_file(tls_file("ca.pem")).unwrap();
     roots.add(authority).unwrap();
-    let config = ClientConfig::builder_with_provider(ring::default_provider().into());
+    let config = ClientConfig::builder_with_provider(keepright_security::tls::provider().into());
     let config = config.with_safe_default_protocol_versions().unwrap();
     let config = config.with_root_certificates(roots).with_no_client_auth();
     let name = "localhost".try_into().unwrap();

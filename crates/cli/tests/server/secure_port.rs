@@ -20,8 +20,7 @@ fn connect(server: &Server) -> StreamOwned<ClientConnection, TcpStream> {
         .unwrap()
         .remove(0);
     let own = rustls::sign::SingleCertAndKey::from(own.certified);
-    let config =
-        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = ClientConfig::builder_with_provider(keepright_security::tls::provider().into());
     let config = config.with_safe_default_protocol_versions().unwrap();
     let config = config.with_root_certificates(roots);
     let config = config.with_client_cert_resolver(std::sync::Arc::new(own));

@@ -158,7 +158,8 @@ pub fn decode_txn(bytes: &[u8]) -> Result<(Zxid, Txn), DecodeError> {
     let mut digest = None;
     if reader.remaining() == DIGEST_BYTES {
         let version = reader.i32()?;
-        digest = Some(reader.i64()? as u64).filter(|_| version == digest::VERSION);
+        let value = reader.i64()? as u64;
+        digest = (version == digest::VERSION).then_some(value);
     }
     reader.finish()?;
     let txn = Txn {

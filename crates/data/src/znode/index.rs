@@ -42,7 +42,7 @@ enum Link<T> {
 #[derive(Clone)]
 struct Branch<T> {
     /// The common prefix of the keys of all entries.
-    common: SmallVec<[u8; 24]>,
+    common: SmallVec<u8, 24>,
     entries: Vec<Entry<T>>,
 }
 
@@ -50,7 +50,7 @@ struct Branch<T> {
 type Entry<T> = (u128, Link<T>);
 
 /// The subtrees that replace one subtree after a change.
-type Links<T> = SmallVec<[Link<T>; 3]>;
+type Links<T> = SmallVec<Link<T>, 3>;
 
 impl<T: Item> Index<T> {
     /// Creates an index from items that are already sorted.
@@ -226,7 +226,7 @@ impl<T: Item> Branch<T> {
         let first = &self.entries[0].1;
         let alike = first.key().iter().zip(last.key());
         let common = alike.take_while(|(one, other)| one == other).count();
-        self.common = SmallVec::from_slice(&first.key()[..common]);
+        self.common = SmallVec::from(&first.key()[..common]);
         for (own, link) in &mut self.entries {
             *own = head(&link.key()[common..]);
         }
@@ -304,7 +304,7 @@ pub(super) struct Iter<'a, T> {
     /// The subtree at which the iterator starts, until it has entered it.
     root: Option<&'a Link<T>>,
     /// The remaining entries of each branch on the path to the current item.
-    ahead: SmallVec<[slice::Iter<'a, Entry<T>>; 2]>,
+    ahead: SmallVec<slice::Iter<'a, Entry<T>>, 2>,
 }
 
 impl<'a, T> Iterator for Iter<'a, T> {

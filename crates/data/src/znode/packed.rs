@@ -58,7 +58,7 @@ const ACL_CHANGED: u8 = 32;
 /// A packed znode that is not yet stored in a page.
 #[derive(Default)]
 pub(super) struct Packed {
-    bytes: SmallVec<[u8; pieces::TYPICAL_BYTES]>,
+    bytes: SmallVec<u8, { pieces::TYPICAL_BYTES }>,
     long: Option<Bytes>,
 }
 
@@ -91,12 +91,7 @@ impl Packed {
         let end = varints.length;
         buffer[0] = kind | groups;
         buffer[1..FIXED_BYTES].copy_from_slice(&digest.to_le_bytes());
-        self.bytes = match end + name.len() + within.len() {
-            length @ ..=pieces::TYPICAL_BYTES => {
-                SmallVec::from_buf_and_len([0; pieces::TYPICAL_BYTES], length)
-            }
-            length => vec![0; length].into(),
-        };
+        self.bytes = smallvec::from_elem(0, end + name.len() + within.len());
         let mut rest = &mut self.bytes[..];
         for part in [&buffer[count..end], name, &buffer[..count], within] {
             let target;
@@ -119,7 +114,7 @@ impl Packed {
 
 impl From<Znode<'_>> for Packed {
     fn from(znode: Znode<'_>) -> Self {
-        let bytes = SmallVec::from_slice(znode.bytes);
+        let bytes = SmallVec::from(znode.bytes);
         let long = znode.long.cloned();
         Self { bytes, long }
     }

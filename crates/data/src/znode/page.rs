@@ -81,7 +81,7 @@ impl Drop for Header {
 }
 
 /// The pages that replace one page after a change.
-pub(super) type Pages = SmallVec<[Page; 3]>;
+pub(super) type Pages = SmallVec<Page, 3>;
 
 impl Page {
     /// Creates a page with one znode.

@@ -315,7 +315,7 @@ fn a_znode_takes_few_bytes_beside_its_name_and_data() {
             create(&mut tree, number + 2, &format!("{parent}/{number:0NAME$}"));
         }
     });
-    let mut bytes = postcard::to_stdvec(&tree).unwrap();
+    let mut bytes = postcard::to_vec(&tree).unwrap();
     let sent =
         allocation_counter::measure(|| assert!(postcard::to_slice(&tree, &mut bytes).is_ok()));
     let loaded = allocation_counter::measure(|| read = postcard::from_bytes(&bytes).unwrap());
@@ -522,7 +522,7 @@ proptest! {
         }
 
         // A tree that was built in another way is equal and has the same hash.
-        let bytes = postcard::to_stdvec(&tree).unwrap();
+        let bytes = postcard::to_vec(&tree).unwrap();
         let copy: Tree = postcard::from_bytes(&bytes).unwrap();
         prop_assert_eq!(&copy, &tree);
         let hash = |tree: &Tree| foldhash::fast::FixedState::default().hash_one(tree);

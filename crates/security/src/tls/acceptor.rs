@@ -5,9 +5,9 @@
 use super::certificate::ClientVerifier;
 use super::error::TlsError;
 use super::expiry::Expiry;
-use super::store;
+use super::{provider, store};
 use crate::tls::settings::{ClientAuth, Tls, TlsProtocols};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -81,7 +81,7 @@ fn offered(
         ProtocolVersion::TLSv1_3 => "TLSv1.3",
         _ => "TLSv1.2",
     };
-    let mut provider = ring::default_provider();
+    let mut provider = provider();
     let supported = provider.cipher_suites.iter().map(java_name).collect();
     provider.cipher_suites.retain(|suite| {
         allows(&offered.versions, version(suite)) && allows(&offered.suites, &java_name(suite))
@@ -115,7 +115,7 @@ mod tests {
             let found = found.map_err(|error| error.to_string());
             found.map(|(provider, versions)| (provider.cipher_suites.len(), versions.len()))
         };
-        let all = ring::default_provider().cipher_suites.len();
+        let all = provider().cipher_suites.len();
         assert_eq!(of("", ""), Ok((all, 2)));
         assert_eq!(of("TLSv1.3", ""), Ok((3, 1)));
         assert_eq!(of("TLSv1.2 TLSv1.1", ""), Ok((all - 3, 1)));

@@ -240,9 +240,9 @@ fn escape(text: &str) -> String {
 mod tests {
     use super::super::acceptor::acceptor;
     use super::*;
+    use crate::tls::provider;
     use crate::tls::settings::{Store, Tls};
     use proptest::prelude::*;
-    use rustls::crypto::ring;
     use rustls::pki_types::PrivateKeyDer;
     use rustls::pki_types::pem::PemObject;
     use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConnection};
@@ -268,7 +268,7 @@ mod tests {
     }
 
     fn verifier(store: &str, lists: Option<&str>) -> Result<ClientVerifier, TlsError> {
-        let provider = ring::default_provider().into();
+        let provider = provider().into();
         ClientVerifier::load(&trust(store, lists), &provider, ClientAuth::Need)
     }
 
@@ -297,7 +297,7 @@ mod tests {
         let acceptor = acceptor(&tls).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate("ca.pem")).unwrap();
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_protocol_versions(&[version])
             .unwrap()
             .with_root_certificates(roots);
@@ -305,7 +305,7 @@ mod tests {
             None => builder.with_no_client_auth(),
             Some([name, key]) => {
                 let key = PrivateKeyDer::from_pem_file(file(key)).unwrap();
-                let key = ring::default_provider().key_provider.load_private_key(key);
+                let key = provider().key_provider.load_private_key(key);
                 let own = rustls::sign::CertifiedKey::new(vec![certificate(name)], key.unwrap());
                 builder
                     .with_client_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(own)))

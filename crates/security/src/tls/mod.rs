@@ -24,3 +24,12 @@ pub use settings::{ClientAuth, Password, Store, Tls, TlsProtocols, Trust};
 /// The first byte of a TLS handshake. No HTTP request, four-letter command or connect request
 /// starts with it, so one port can accept both TLS and plaintext.
 pub const HANDSHAKE: u8 = 0x16;
+
+/// Returns the algorithms of all TLS and QUIC connections.
+///
+/// They come from ring, which has no post-quantum key exchange. `spec/server/clients.md` explains the
+/// choice.
+#[expect(deprecated, reason = "rustls recommends a post-quantum provider")]
+pub fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

@@ -7,10 +7,11 @@
 use super::certificate::{ClientVerifier, verify_host};
 use super::error::{StoreProblem, TlsError};
 use super::expiry::Expiry;
+use super::provider;
 use super::version1::Version1;
 use crate::tls::settings::{ClientAuth, Trust};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -34,7 +35,7 @@ impl PeerVerifier {
     /// # Errors
     /// Fails if a file is unreadable or invalid.
     pub fn of_certificates(trust: &Trust) -> Result<Self, TlsError> {
-        let provider = ring::default_provider().into();
+        let provider = provider().into();
         ClientVerifier::load(trust, &provider, ClientAuth::Need).map(Self::Certificates)
     }
 
@@ -61,7 +62,7 @@ impl PeerVerifier {
 }
 
 fn algorithms() -> WebPkiSupportedAlgorithms {
-    ring::default_provider().signature_verification_algorithms
+    provider().signature_verification_algorithms
 }
 
 /// The error for a peer that has none of the shared keys.

@@ -7,11 +7,12 @@
 //!
 //! Spec: `spec/server/clients.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
+use super::provider;
 use super::x509::parse;
 use der::Decode;
 use der::asn1::AnyRef;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{ring, verify_tls13_signature_with_raw_key};
+use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};
 use rustls::{CertificateError, DigitallySignedStruct, Error};
 use webpki::RawPublicKeyEntity;
@@ -38,9 +39,7 @@ impl<'a> Version1<'a> {
         let [_, algorithm_id, _] = fields[..] else {
             return Err(CertificateError::BadEncoding.into());
         };
-        let all = ring::default_provider()
-            .signature_verification_algorithms
-            .all;
+        let all = provider().signature_verification_algorithms.all;
         let mut algorithms = all.to_vec();
         algorithms.retain(|it| *it.signature_alg_id() == *algorithm_id.value());
         let content = self.parsed.tbs_certificate.as_ref();
@@ -63,7 +62,7 @@ impl<'a> Version1<'a> {
         message: &[u8],
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let supported = ring::default_provider().signature_verification_algorithms;
+        let supported = provider().signature_verification_algorithms;
         let mut mapping = supported.mapping.iter();
         let is_valid = mapping.any(|(scheme, algorithms)| {
             *scheme == signed.scheme
@@ -80,7 +79,7 @@ impl<'a> Version1<'a> {
         message: &[u8],
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let supported = ring::default_provider().signature_verification_algorithms;
+        let supported = provider().signature_verification_algorithms;
         let key = self.parsed.public_key().raw.into();
         verify_tls13_signature_with_raw_key(message, &key, signed, &supported)
     }

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::Sender;
 
@@ -83,15 +84,26 @@ pub(super) enum Item<Z, E> {
     Entry(E),
 }
 
+/// The reason why a message cannot be encoded.
+#[derive(Debug, thiserror::Error)]
+pub enum EncodeError {
+    /// A field cannot be serialized.
+    #[error("a field cannot be serialized: {0}")]
+    Field(#[from] postcard::SerializerError<Infallible, Infallible>),
+    /// The length of a frame does not fit in its header.
+    #[error("the message has 4 GiB or more")]
+    TooLong,
+}
+
 /// Encodes a message as one frame.
 ///
 /// # Errors
 /// Fails if a field cannot be serialized, or if the message has 4 GiB or more.
-pub fn encode(message: &PeerMsg) -> postcard::Result<Vec<u8>> {
+pub fn encode(message: &PeerMsg) -> Result<Vec<u8>, EncodeError> {
     encode_frame(&Frame::Message(message))
 }
 
-pub(super) fn encode_frame(frame: &Frame<&PeerMsg>) -> postcard::Result<Vec<u8>> {
+pub(super) fn encode_frame(frame: &Frame<&PeerMsg>) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::new();
     append_frame(&mut bytes, frame).map(|()| bytes)
 }
@@ -111,7 +123,7 @@ impl Encoder {
     }
 
     /// Encodes a message as one frame. Only a large frame is returned as a copy.
-    pub(crate) fn encode(&mut self, message: &PeerMsg) -> postcard::Result<Cow<'_, [u8]>> {
+    pub(crate) fn encode(&mut self, message: &PeerMsg) -> Result<Cow<'_, [u8]>, EncodeError> {
         let proposal = match message {
             PeerMsg::Zab(Message::Propose(proposal)) => Some(proposal),
             _ => None,
@@ -136,15 +148,17 @@ struct Appender<'a>(&'a mut Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Appender<'_> {
     type Output = usize;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         match bytes {
             [byte] => self.0.push(*byte),
             _ => self.0.extend_from_slice(bytes),
@@ -152,18 +166,18 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<usize> {
+    fn finalize(self) -> Result<usize, Infallible> {
         Ok(self.0.len())
     }
 }
 
-fn append_frame(bytes: &mut Vec<u8>, frame: &Frame<&PeerMsg>) -> postcard::Result<()> {
+fn append_frame(bytes: &mut Vec<u8>, frame: &Frame<&PeerMsg>) -> Result<(), EncodeError> {
     let start = bytes.len();
     bytes.extend([0; LENGTH_BYTES]);
     let end = postcard::serialize_with_flavor(frame, Appender(bytes));
-    let encoded = end.map(|end| end - start - LENGTH_BYTES);
-    let too_long = |_| postcard::Error::SerializeBufferFull;
-    let length = encoded.and_then(|length| u32::try_from(length).map_err(too_long));
+    let length = end.map_err(EncodeError::Field).and_then(|end| {
+        u32::try_from(end - start - LENGTH_BYTES).map_err(|_| EncodeError::TooLong)
+    });
     let length = length.inspect_err(|_| bytes.truncate(start))?;
     bytes[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(())
@@ -273,14 +287,14 @@ impl Encoding {
     }
 
     /// Returns whether the stream has taken all frames.
-    fn send_frames(&self, wake: impl Fn()) -> postcard::Result<bool> {
+    fn send_frames(&self, wake: impl Fn()) -> Result<bool, EncodeError> {
         let send = |frame: Frame<&PeerMsg>| {
             let is_sent = self
                 .frames
                 .blocking_send(encode_frame(&frame)?.into())
                 .is_ok();
             wake();
-            postcard::Result::Ok(is_sent)
+            Ok::<_, EncodeError>(is_sent)
         };
         let (state, entries) = content(&self.message);
         let last_zxid = state.map_or(Zxid::ZERO, Tree::last_zxid);
@@ -315,7 +329,7 @@ impl Encoding {
 
 /// Encodes items up to the end of a chunk. Whether an item ends one depends on its checksum, with a
 /// probability that is proportional to its size.
-fn next_chunk(items: impl Iterator<Item = impl Serialize>) -> postcard::Result<Vec<u8>> {
+fn next_chunk(items: impl Iterator<Item = impl Serialize>) -> Result<Vec<u8>, EncodeError> {
     let mut chunk = Vec::with_capacity(CHUNK_BYTES);
     for item in items {
         let start = chunk.len();

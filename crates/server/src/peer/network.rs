@@ -459,7 +459,7 @@ impl Network {
 
 /// Returns the addresses of an endpoint. As a destination, a wildcard means this host.
 async fn resolve(endpoint: &Endpoint) -> io::Result<Vec<SocketAddr>> {
-    let host = Some(&*endpoint.host).filter(|_| !endpoint.is_wildcard());
+    let host = (!endpoint.is_wildcard()).then_some(&*endpoint.host);
     let found = tokio::net::lookup_host((host.unwrap_or("127.0.0.1"), endpoint.port)).await?;
     let mut found = Vec::from_iter(found);
     found

@@ -35,7 +35,7 @@ impl<V> ViewSlot<V> {
     /// `view` is called only if there were recent reads.
     pub(super) fn publish(&self, deliver: impl FnOnce(), view: impl FnOnce() -> Option<V>) {
         let less = |credit: usize| credit.checked_sub(1);
-        let is_wanted = self.credit.fetch_update(Relaxed, Relaxed, less).is_ok();
+        let is_wanted = self.credit.try_update(Relaxed, Relaxed, less).is_ok();
         let view = is_wanted.then(view).flatten();
         let mut slot = self.view.write().unwrap_or_else(PoisonError::into_inner);
         deliver();

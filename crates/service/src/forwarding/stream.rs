@@ -331,7 +331,7 @@ mod tests {
             let mut writes = vec![write(1); 4];
             change(Arc::make_mut(&mut writes[2]));
             let message = Outbox::new(stream(1, 1), Epoch(1)).message(0, writes);
-            let bytes = postcard::to_stdvec(&message).unwrap();
+            let bytes = postcard::to_vec(&message).unwrap();
             assert_eq!(postcard::from_bytes(&bytes), Ok(message));
         }
     }

@@ -22,8 +22,10 @@ use crate::replica::Timer;
 use crate::{ClientOutput, Config, Input, Msg, Output, PeerMsg, Replica, TreePayload};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{Difference, Message, Storage, Zab};
+use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Command, Id, Out};
+use std::convert::Infallible;
 use std::time::Duration;
 
 /// The first bytes of every journal file.
@@ -261,7 +263,7 @@ fn end_frame(file: &mut [u8], start: usize) {
 }
 
 fn encode(value: &impl Serialize, bytes: &mut Vec<u8>) {
-    *bytes = postcard::to_extend(value, std::mem::take(bytes))
+    postcard::to_extend(value, bytes)
         .expect("journal values are serializable, and appending to a Vec cannot fail");
 }
 
@@ -333,14 +335,14 @@ pub struct Record<'a> {
 /// # Errors
 /// Returns an error if the content is too short or is not exactly one valid input.
 #[inline]
-pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
+pub fn read_record(
+    content: &[u8],
+) -> Result<Record<'_>, DeserializerError<UnexpectedEnd, Infallible>> {
     let (head, bytes) = content
         .split_at_checked(RECORD_HEADER_BYTES)
-        .ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
+        .ok_or(DecodeError::Pop(UnexpectedEnd))?;
     let number = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("8 bytes"));
-    let (input, []) = postcard::take_from_bytes(bytes)? else {
-        return Err(postcard::Error::DeserializeBadEncoding);
-    };
+    let input = postcard::from_bytes_exact(bytes)?;
     Ok(Record {
         at: number(0),
         digests: ChainDigests {

@@ -9,7 +9,7 @@
 
 use crate::sessions::tracker;
 use bytes::Bytes;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use keepright_data::znode;
 use keepright_data::znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
 use keepright_types::version::EnsembleVersion;

@@ -36,7 +36,7 @@ impl<'a> Sender<'a> {
     pub(super) fn transaction(&mut self, zxid: Zxid, txn: Txn) -> io::Result<()> {
         self.end_snapshot()?;
         self.last = zxid;
-        self.chunk(&postcard::to_allocvec(&(zxid, txn)).map_err(io::Error::other)?)
+        self.chunk(&postcard::to_vec(&(zxid, txn)).map_err(io::Error::other)?)
     }
 
     /// Ends the data with a transaction that gives the tree the zxid `last`, if that is necessary.

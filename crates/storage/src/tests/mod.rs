@@ -80,7 +80,7 @@ impl Codec<Numbers> for Plain {
         snapshot: &Snapshot<Vector<(Zxid, u64)>>,
         writer: &mut dyn Write,
     ) -> io::Result<()> {
-        let bytes = postcard::to_stdvec(&snapshot.state).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(&snapshot.state).map_err(io::Error::other)?;
         writer.write_all(&simd_adler32::adler32(&&bytes[..]).to_be_bytes())?;
         writer.write_all(&bytes)
     }

@@ -86,7 +86,7 @@ pub struct Window {
 
 /// Converts a transaction to its abridged form.
 fn abridge(entry: &Entry<Arc<Txn>>) -> Entry<Digest> {
-    let bytes = postcard::to_stdvec(&entry.txn).expect("a transaction can be encoded");
+    let bytes = postcard::to_vec(&entry.txn).expect("a transaction can be encoded");
     Entry {
         zxid: entry.zxid,
         txn: Digest {

@@ -1,7 +1,7 @@
 //! Pseudo-random numbers for sampled checks. They are the same in every run and on every platform.
 
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 /// A generator that is cheap to create, because a random walk creates several for each step.
 pub struct Random(SplitMix64);

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The hashes of a value under each permutation of the server ids. The first is the identity.
-pub type Images = SmallVec<[u64; 6]>;
+pub type Images = SmallVec<u64, 6>;
 
 /// A reference to an interned value. Equal values have equal addresses.
 pub struct Interned<T: 'static>(&'static Slot<T>);

@@ -255,6 +255,6 @@ fn has_transactions(files: &FileSystem, path: &Path) -> bool {
 /// Returns the number of records at the start of a log that have their end marker.
 fn records(log: &[u8]) -> usize {
     let records = log.get(LOG_HEADER_BYTES..).unwrap_or_default();
-    let records = records.chunks_exact(RECORD_BYTES);
+    let records = records.as_chunks::<RECORD_BYTES>().0.iter();
     records.take_while(|record| record.ends_with(b"B")).count()
 }

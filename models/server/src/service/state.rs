@@ -31,20 +31,21 @@ pub type SharedClient = Interned<Cached<Client, ClientCache>>;
 pub type SharedRecord = Interned<Cached<RequestLog, RecordCache>>;
 
 /// A state of the whole model. Its parts are interned, so its hash is computed from theirs.
+#[derive(Clone)]
 pub struct World {
     /// The scenario, or the variant of a family that has been chosen.
     pub scenario: &'static Scenario,
     /// The number of that variant, starting at 1. It is 0 while none is chosen.
     pub variant: u16,
     /// The servers, ordered by id.
-    pub servers: SmallVec<[SharedServer; 3]>,
+    pub servers: SmallVec<SharedServer, 3>,
     /// The replicated log.
     pub log: SharedLog,
     /// The history variables of Zab's invariants. They stay empty on the oracle.
     pub protocol: Interned<Record<u8>>,
     /// The unreliable messages to each server. Delivery does not remove a message, which models
     /// duplication. A message that is never delivered is lost.
-    pub inboxes: SmallVec<[SharedInbox; 3]>,
+    pub inboxes: SmallVec<SharedInbox, 3>,
     /// The timely inputs, oldest first. They are all handled before anything else happens.
     pub timely: Vec<(ServerId, Input)>,
     /// The server that a partition separates from all others.
@@ -52,26 +53,13 @@ pub struct World {
     /// Whether this state is part of a fault-free run, in which all messages are timely.
     pub is_fault_free: bool,
     /// The clients, in the order of the scenario.
-    pub clients: SmallVec<[SharedClient; 2]>,
+    pub clients: SmallVec<SharedClient, 2>,
     /// The ghost log of requests and results.
     pub record: SharedRecord,
     /// The state of session ticks.
     pub clock: Interned<Clock>,
     /// The remaining budgets.
     pub budget: Budget,
-}
-
-/// Copies the lists as a whole, which is faster than the derived implementation.
-impl Clone for World {
-    fn clone(&self) -> Self {
-        Self {
-            servers: SmallVec::from_slice(&self.servers),
-            inboxes: SmallVec::from_slice(&self.inboxes),
-            timely: self.timely.clone(),
-            clients: SmallVec::from_slice(&self.clients),
-            ..*self
-        }
-    }
 }
 
 /// Compares `variant` in place of `scenario`.
@@ -261,9 +249,9 @@ pub struct Connection {
     /// Whether the client has received the handshake response.
     pub opened: bool,
     /// The messages that the server has sent and the client has not received yet.
-    pub unread: SmallVec<[Interned<ClientOutput>; 4]>,
+    pub unread: SmallVec<Interned<ClientOutput>, 4>,
     /// The requests that have no response yet, oldest first.
-    pub waiting: SmallVec<[Waiting; 4]>,
+    pub waiting: SmallVec<Waiting, 4>,
     /// The watches that the pending setWatches has fired, with their events.
     pub fired: Vec<(Watch, EventType)>,
     /// Whether the server has crashed, so that its queued messages may be lost.
@@ -312,7 +300,7 @@ pub struct Client {
     /// The number of times that the client has connected.
     pub connects: u8,
     /// The server of each connection so far, unless that server has crashed since.
-    pub visited: SmallVec<[ServerId; 4]>,
+    pub visited: SmallVec<ServerId, 4>,
     /// State that only the invariants and witnesses read.
     pub ghost: Ghost,
 }

@@ -286,7 +286,7 @@ impl World<'_> {
         if !client.is_open() {
             return None;
         }
-        let to = Some(self.setup.ids[index]).filter(|_| !rng.one_in(4));
+        let to = (!rng.one_in(4)).then_some(self.setup.ids[index]);
         client.burst = vec![Request::MoveLeader { to }];
         self.let_client_act(ADMINISTRATOR);
         self.users[ADMINISTRATOR].client.burst.clear();

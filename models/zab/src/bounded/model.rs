@@ -285,7 +285,7 @@ impl Environment {
     }
 
     /// Interns messages, and keeps their order.
-    pub fn intern_envelopes(&self, sent: SmallVec<[Envelope; 2]>) -> Inbox {
+    pub fn intern_envelopes(&self, sent: SmallVec<Envelope, 2>) -> Inbox {
         let images = |envelope: &Envelope| self.renamings.images(envelope);
         let intern = |envelope| self.envelopes.intern(envelope, images);
         sent.into_iter().map(intern).collect()

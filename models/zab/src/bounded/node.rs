@@ -146,13 +146,13 @@ impl Environment {
         let node = world.nodes[edit.slot];
         nodes.next.get(edit.key, || match edit.remote {
             Some(remote) => self.after_effect(node, remote.effect.get()),
-            None => self.intern_node(node.id, step.after, Inbox::from_slice(&node.inbox)),
+            None => self.intern_node(node.id, step.after, node.inbox.clone()),
         })
     }
 
     /// Returns the node after a step of another server.
     fn after_effect(&self, node: Interned<Node>, effect: &Effect) -> Interned<Node> {
-        let mut inbox = Inbox::from_slice(&node.inbox);
+        let mut inbox = node.inbox.clone();
         for envelope in &effect.sent {
             inbox.retain(|earlier| !statuses::replaces(envelope, earlier));
             if let Err(slot) = inbox.binary_search_by_key(&envelope.order(), |it| it.order()) {

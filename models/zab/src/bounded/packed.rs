@@ -79,7 +79,7 @@ pub fn pack(worlds: &[World]) -> Option<Vec<u8>> {
         records: records.values(),
         worlds,
     };
-    postcard::to_stdvec(&packed).ok()
+    postcard::to_vec(&packed).ok()
 }
 
 /// Deserializes the output of [`pack`]. Returns `None` if the bytes are invalid.

@@ -27,7 +27,7 @@ use std::cmp::Reverse;
 /// fewer, but two faulty servers could respond to each other forever.
 const MAX_MESSAGES: usize = 64;
 
-type Messages = SmallVec<[Interned<Envelope>; 16]>;
+type Messages = SmallVec<Interned<Envelope>, 16>;
 
 impl Environment {
     /// Appends the enabled actions.
@@ -83,7 +83,7 @@ impl Environment {
         phase.world.state(leader)?.leading()?;
 
         // The highest accepted epoch arrives first, so that the leader proposes only one epoch.
-        let mut peers: SmallVec<[ServerId; 8]> = peers.servers().iter().collect();
+        let mut peers: SmallVec<ServerId, 8> = peers.servers().iter().collect();
         peers.sort_by_key(|peer| Reverse(world.server(*peer).disk.accepted_epoch));
         for peer in peers {
             let infos = phase.join(peer, leader);
@@ -125,7 +125,7 @@ impl Environment {
             _ => true,
         };
         let mut phase = Phase::new(self, memory, world);
-        let mut queue = Messages::from_slice(if follows(world) {
+        let mut queue = Messages::from(if follows(world) {
             phase.take(Action::Heartbeat(peer))
         } else {
             phase.join(peer, leader)
@@ -184,7 +184,7 @@ impl<'a> Phase<'a> {
     fn deliver(&mut self, messages: &[Interned<Envelope>]) -> Messages {
         let mut responses = Messages::new();
         for message in messages {
-            responses.extend_from_slice(self.take(Action::Deliver(*message)));
+            responses.extend(self.take(Action::Deliver(*message)));
         }
         responses
     }

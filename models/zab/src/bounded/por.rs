@@ -29,7 +29,7 @@ impl Environment {
         world: &World,
         mut end: impl FnMut(&[World]),
     ) {
-        let mut path = SmallVec::<[World; 12]>::new();
+        let mut path = SmallVec::<World, 12>::new();
         let mut complete = |first: World| {
             path.clear();
             path.push(first);

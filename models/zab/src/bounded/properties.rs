@@ -152,7 +152,7 @@ impl Environment {
         });
         f(&Ensemble {
             zab: &self.zab,
-            servers: &servers.collect::<SmallVec<[_; 3]>>(),
+            servers: &servers.collect::<SmallVec<_, 3>>(),
             record,
         })
     }

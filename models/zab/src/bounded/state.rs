@@ -18,7 +18,7 @@ pub use keepright_properties::runtime::Step;
 pub use keepright_properties::{Envelope, Process, Writes};
 
 /// The steps other than message deliveries that a server can take.
-pub type OwnSteps = SmallVec<[&'static LocalStep; 6]>;
+pub type OwnSteps = SmallVec<&'static LocalStep, 6>;
 
 /// A [`Process`] with a cache of its steps.
 pub struct CachedProcess {
@@ -156,7 +156,7 @@ impl Budget {
 #[derive(Clone, PartialEq, Eq)]
 pub struct World {
     /// The nodes, indexed by server id minus 1.
-    pub nodes: SmallVec<[Interned<Node>; 4]>,
+    pub nodes: SmallVec<Interned<Node>, 4>,
     /// The ghost state: the facts about the past that the invariants need.
     pub record: Interned<Record<u8>>,
     /// The events that can still occur.
@@ -168,7 +168,7 @@ pub struct World {
 impl World {
     /// Creates a state and computes its fingerprint.
     pub fn new(
-        nodes: SmallVec<[Interned<Node>; 4]>,
+        nodes: SmallVec<Interned<Node>, 4>,
         record: Interned<Record<u8>>,
         budget: Budget,
     ) -> Self {
@@ -226,13 +226,13 @@ impl World {
 ///
 /// A sum ignores order. This is correct because the network is a set and the hash of a node
 /// includes its id. It also allows the sums of a successor to be updated incrementally.
-#[derive(Debug, PartialEq, Eq)]
-pub struct HashSums(SmallVec<[u64; 6]>);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HashSums(SmallVec<u64, 6>);
 
 impl HashSums {
     /// Computes the sums of a state.
     pub fn of(world: &World) -> Self {
-        let mut sums = Self(SmallVec::from_slice(world.record.images()));
+        let mut sums = Self(SmallVec::from(world.record.images()));
         let all = sums.0.as_mut_slice();
         for node in world.nodes.as_slice() {
             let images = &node.images()[..all.len()];
@@ -258,13 +258,6 @@ impl HashSums {
     }
 }
 
-impl Clone for HashSums {
-    fn clone(&self) -> Self {
-        // This is one memcpy. A derived `Clone` copies each element.
-        Self(SmallVec::from_slice(&self.0))
-    }
-}
-
 impl Hash for World {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.fingerprint);
@@ -272,7 +265,7 @@ impl Hash for World {
 }
 
 /// The messages in flight to one server.
-pub type Inbox = SmallVec<[Interned<Envelope>; 4]>;
+pub type Inbox = SmallVec<Interned<Envelope>, 4>;
 
 /// Puts messages into their canonical order and removes duplicates.
 pub fn sort_inbox(inbox: &mut Inbox) {
@@ -310,7 +303,7 @@ impl Hash for Node {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Effect {
     /// The messages, in their canonical order.
-    pub sent: SmallVec<[Interned<Envelope>; 4]>,
+    pub sent: SmallVec<Interned<Envelope>, 4>,
 }
 
 /// An [`Effect`] with its recipient.
@@ -354,7 +347,7 @@ pub struct LocalStep {
     /// The interned number of `after`, stored here to avoid a memory access.
     pub after_number: u32,
     /// The effects on other servers.
-    pub remote_effects: SmallVec<[RemoteEffect; 2]>,
+    pub remote_effects: SmallVec<RemoteEffect, 2>,
     /// The messages in the order of sending, in a model of whole phases. Other models put them into
     /// `remote_effects`.
     pub sent: Box<[Interned<Envelope>]>,

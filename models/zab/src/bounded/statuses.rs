@@ -107,7 +107,7 @@ impl Environment {
         if self.setting.elections == Elections::External || self.bounds.late_statuses {
             return process;
         }
-        let mut statuses = Inbox::from_slice(inbox);
+        let mut statuses = inbox.clone();
         statuses.retain(|it| is_status(it));
         statuses.sort_unstable_by_key(|it| it.src);
         // Storing one status can make another one quiet.

@@ -101,8 +101,7 @@ impl Environment {
     ) -> Option<World> {
         let nodes = &memory.nodes;
         let mut next = World {
-            // Faster than `clone`, which copies each element.
-            nodes: SmallVec::from_slice(&world.nodes),
+            nodes: world.nodes.clone(),
             ..*world
         };
         for edit in edits {
@@ -283,7 +282,7 @@ impl Expand for Environment {
         }
         let new_nodes = found[first..].iter().flat_map(|next| &next.state.nodes);
         touch(new_nodes.map(|node| node.images()[0]));
-        let sums: SmallVec<[HashSums; 16]> = worlds.iter().map(HashSums::of).collect();
+        let sums: SmallVec<HashSums, 16> = worlds.iter().map(HashSums::of).collect();
         for next in &mut found[first..] {
             let parent = next.parent;
             let state = &mut next.state;
@@ -334,7 +333,7 @@ impl Expand for Environment {
         let evaluations = &memory.evaluations;
         let nodes = worlds.iter().flat_map(|world| &world.nodes);
         touch(nodes.map(|node| node.process.number().into()));
-        let keys: SmallVec<[u64; 16]> = worlds.iter().map(EvaluationCache::key).collect();
+        let keys: SmallVec<u64, 16> = worlds.iter().map(EvaluationCache::key).collect();
         touch(keys.iter().map(|key| evaluations.touch(*key)));
         let asked = self.open_predicates(open);
         worlds.iter().zip(keys).map(move |(world, key)| {

@@ -59,7 +59,7 @@ impl Environment {
     fn renamed_action(&self, mut action: Action, names: Names<'_>) -> Action {
         match &mut action {
             Action::Deliver(envelope) => {
-                *envelope = self.intern_envelopes(smallvec::smallvec![envelope.renamed(names)])[0];
+                *envelope = self.intern_envelopes([envelope.renamed(names)].into())[0];
             }
             Action::Elect {
                 server,

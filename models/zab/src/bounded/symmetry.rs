@@ -89,7 +89,7 @@ impl Renamings {
     pub fn images<T: Rename + std::hash::Hash>(&self, value: &T) -> Images {
         let own = fingerprint(value);
         if self.len() == 1 {
-            return smallvec::smallvec![own];
+            return [own].into();
         }
         let kind = size_of::<T>() as u64; // Separates the types of values.
         if let Some((earlier, first)) = self.orbits.find((own, kind)) {
@@ -101,7 +101,7 @@ impl Renamings {
         for (index, image) in images.iter().enumerate().skip(1) {
             self.orbits.get((*image, kind), || (images, index));
         }
-        Images::from_slice(images)
+        Images::from(images)
     }
 
     /// Returns, for each permutation, the index of the one that results from applying it after

@@ -32,11 +32,7 @@ pub fn duration(timer: Timer) -> Duration {
 impl Environment {
     /// Returns the timers without which a server in this state could wait forever.
     /// [`Self::check_timers`] verifies that they are running.
-    pub fn needed_timers(
-        &self,
-        id: ServerId,
-        state: Option<&State<Writes>>,
-    ) -> SmallVec<[Timer; 8]> {
+    pub fn needed_timers(&self, id: ServerId, state: Option<&State<Writes>>) -> SmallVec<Timer, 8> {
         let mut needed = SmallVec::new();
         let Some(state) = state else { return needed };
         needed.push(Timer::Heartbeat);

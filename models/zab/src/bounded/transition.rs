@@ -19,7 +19,7 @@ use keepright_properties::runtime::{Input, Runtime};
 use keepright_properties::{Mutant, invariants, transaction};
 use keepright_types::ServerId;
 use keepright_zab::{Msg, Out, Role, Snapshot, State, StepOutcome, Storage, Timer};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -287,7 +287,7 @@ impl Environment {
 
 /// Returns the inputs for an action that only delivers a message, fires timers or reports an event.
 /// The list is empty for the actions that also involve the disk, a client or the service.
-fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]> {
+fn inputs(action: Action, state: &State<Writes>) -> SmallVec<Input<'static>, 1> {
     let input = match (action, state.role()) {
         (Action::Deliver(envelope), _) => Input::Deliver(envelope.get()),
         (Action::Elect { leader, .. }, _) => Input::Local(Msg::Elected(leader)),
@@ -325,5 +325,5 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         }
         _ => return SmallVec::new(),
     };
-    smallvec![input]
+    [input].into()
 }

@@ -34,7 +34,7 @@ pub struct Mode {
 }
 
 /// For each linked peer, its position and an index into its [`Table::statuses`].
-type Cache = SmallVec<[(usize, usize); 2]>;
+type Cache = SmallVec<(usize, usize), 2>;
 
 /// One application of the rules.
 pub struct Step {

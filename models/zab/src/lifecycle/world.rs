@@ -29,7 +29,7 @@ pub fn millis(duration: Duration) -> Millis {
 }
 
 /// The running timers of a server with their deadlines, sorted by timer.
-pub type Timers = SmallVec<[(Timer, Millis); 6]>;
+pub type Timers = SmallVec<(Timer, Millis), 6>;
 
 /// The voters that a configuration file lists, with one bit for each id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

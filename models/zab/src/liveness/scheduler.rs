@@ -188,7 +188,7 @@ impl std::ops::Add for Length {
 #[derive(Clone)]
 pub struct RoundState {
     /// The servers, indexed by id minus 1.
-    pub members: SmallVec<[Member; 3]>,
+    pub members: SmallVec<Member, 3>,
 }
 
 /// The state of one server between two rounds.
@@ -243,14 +243,14 @@ enum Event {
 struct ServerStep {
     after: Interned<CachedProcess>,
     timers: Vec<(Timer, Option<Duration>)>,
-    sent: SmallVec<[Interned<Envelope>; 4]>,
+    sent: SmallVec<Interned<Envelope>, 4>,
 }
 
 /// The result of one round at one server.
 struct ServerRound {
     after: Interned<CachedProcess>,
     timers: Timers,
-    sent: SmallVec<[Interned<Envelope>; 4]>,
+    sent: SmallVec<Interned<Envelope>, 4>,
     steps: u16,
 }
 
@@ -363,7 +363,7 @@ impl Scheduler<'_> {
             hung,
         );
         let hash = |part: fn(&Member) -> u64| {
-            let parts: SmallVec<[u64; 3]> = ensemble.members.iter().map(part).collect();
+            let parts: SmallVec<u64, 3> = ensemble.members.iter().map(part).collect();
             fingerprint(&(rules, graph, parts))
         };
         (
@@ -378,7 +378,7 @@ impl Scheduler<'_> {
 
     /// Runs one round. Returns the next state and the length of the round.
     pub fn round(&self, ensemble: &RoundState) -> (RoundState, Length) {
-        let rounds: SmallVec<[_; 3]> = self
+        let rounds: SmallVec<_, 3> = self
             .inputs(ensemble)
             .map(|(id, member, inputs)| (id, self.server_round(id, member, inputs)))
             .collect();
@@ -441,7 +441,7 @@ impl Scheduler<'_> {
         &self,
         ensemble: &'e RoundState,
     ) -> impl Iterator<Item = (ServerId, &'e Member, Inputs)> {
-        let elected = elect(self.model, &ensemble.up().collect::<SmallVec<[_; 5]>>());
+        let elected = elect(self.model, &ensemble.up().collect::<SmallVec<_, 5>>());
         let leader = ensemble
             .up()
             .filter(|(_, state)| state.next_zxid().is_some())
@@ -590,9 +590,9 @@ struct RoundRunner<'a> {
     process: Interned<CachedProcess>,
     hangs: bool,
     timers: Timers,
-    sent: SmallVec<[Interned<Envelope>; 4]>,
+    sent: SmallVec<Interned<Envelope>, 4>,
     /// The steps that the server has taken.
-    events: SmallVec<[Event; 8]>,
+    events: SmallVec<Event, 8>,
 }
 
 impl<'a> RoundRunner<'a> {
@@ -624,7 +624,7 @@ impl<'a> RoundRunner<'a> {
             .chain(peer_timers);
         let long = long.filter(|_| inputs.has_long_timeouts);
         let long = long.chain(inputs.has_backoff.then_some(Timer::Discovery));
-        let all_timers: SmallVec<[Timer; 16]> = short.into_iter().chain(long).collect();
+        let all_timers: SmallVec<Timer, 16> = short.into_iter().chain(long).collect();
         runner.timers.advance(&all_timers);
         if inputs.start {
             runner.take(Event::Start);
@@ -674,7 +674,7 @@ impl<'a> RoundRunner<'a> {
             self.timers.set(timer, duration);
         }
         self.process = step.after;
-        self.sent.extend_from_slice(&step.sent);
+        self.sent.extend(&step.sent);
     }
 
     fn step(&self, event: &Event) -> Option<ServerStep> {
@@ -717,7 +717,7 @@ impl<'a> RoundRunner<'a> {
             Event::Fire(timer) => handle(Input::Timeout(timer)),
         }?;
         if model.setting.election_alone {
-            step.sent.retain(|sent| is_status(sent));
+            step.sent.retain(is_status);
         }
         Some(ServerStep {
             after: model.intern_process(step.process),

@@ -8,7 +8,7 @@ use crate::tls::error::StoreProblem;
 use crate::tls::limits::MAX_ITERATIONS;
 use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
 use der::asn1::{AnyRef, ObjectIdentifier as Oid, OctetStringRef};
 use der::{Decode, Sequence};
 use des::TdesEde3;
@@ -194,11 +194,11 @@ fn parameters(algorithm: &Algorithm) -> AnyRef<'_> {
 
 fn decrypt_cbc<C>(key: &[u8], iv: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>>
 where
-    C: BlockCipher + BlockDecryptMut + KeyInit,
+    C: BlockCipherDecrypt + KeyInit,
 {
     let cipher = cbc::Decryptor::inner_iv_slice_init(C::new_from_slice(key).ok()?, iv).ok()?;
     let mut buffer = ciphertext.to_vec();
-    let length = cipher.decrypt_padded_mut::<Pkcs7>(&mut buffer).ok()?.len();
+    let length = cipher.decrypt_padded::<Pkcs7>(&mut buffer).ok()?.len();
     buffer.truncate(length);
     Some(buffer)
 }

@@ -499,7 +499,7 @@ fn line(name: &str, bytes: &[u8]) -> String {
 #[test]
 fn wire_format_matches_the_golden_file() {
     let messages = messages().into_iter().map(|message| {
-        let bytes = postcard::to_stdvec(&message).expect("in memory");
+        let bytes = postcard::to_vec(&message).expect("in memory");
         line(&message.to_string(), &bytes)
     });
     let found: Vec<_> = envelopes().into_iter().chain(messages).collect();
@@ -537,7 +537,7 @@ fn recorded_messages_of_each_supported_version_are_read_and_written() {
                 let sent = older
                     .and_then(|it| versions::to_older(&message, it))
                     .unwrap_or(message);
-                assert_eq!(postcard::to_stdvec(&sent), Ok(bytes), "{name} in {path}");
+                assert_eq!(postcard::to_vec(&sent), Ok(bytes), "{name} in {path}");
             }
         }
     }
@@ -552,13 +552,13 @@ fn is_message(number: &[u8]) -> bool {
 #[test]
 fn no_kind_of_message_is_missing() {
     let zab = zab_messages().into_iter().map(|message| {
-        let bytes = postcard::to_stdvec(&message).expect("in memory");
+        let bytes = postcard::to_vec(&message).expect("in memory");
         [0, bytes[0]]
     });
     let last = zab.max().expect("the list is not empty");
     assert!(is_message(&last) && !is_message(&[0, last[1] + 1]));
     let others = messages().into_iter();
-    let last = others.map(|message| postcard::to_stdvec(&message).expect("in memory")[0]);
+    let last = others.map(|message| postcard::to_vec(&message).expect("in memory")[0]);
     let last = last.max().expect("the list is not empty");
     assert!(is_message(&[last]) && !is_message(&[last + 1]));
 }

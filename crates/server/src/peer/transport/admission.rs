@@ -79,7 +79,7 @@ impl Transport {
             }
         }
         while let Some(bytes) = self.connection(handle).quic.datagrams().recv() {
-            if let Ok(heartbeat) = Heartbeat::decode(&bytes)
+            if let Some(heartbeat) = Heartbeat::decode(&bytes)
                 && !self.connection(handle).quic.is_closed()
             {
                 self.on_heartbeat(now, handle, heartbeat);

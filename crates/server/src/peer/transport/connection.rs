@@ -420,7 +420,7 @@ impl Connection {
     /// Closes the connection, and drops any backlog.
     pub(super) fn close(&mut self, now: Instant, reason: &Close) {
         self.stranded = Some(self.hand_over());
-        let reason = postcard::to_stdvec(reason).unwrap_or_default();
+        let reason = postcard::to_vec(reason).unwrap_or_default();
         self.quic.close(now, 0u8.into(), reason.into());
         (self.outgoing, self.incoming, self.age) = Default::default();
         (self.is_admitted, self.is_dirty) = (false, true);

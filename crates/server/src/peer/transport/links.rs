@@ -90,16 +90,16 @@ pub(crate) struct Heartbeat {
 impl Heartbeat {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let encoded = match self.shutdown {
-            None => postcard::to_stdvec(self),
-            Some(_) => postcard::to_stdvec(&(self, self.shutdown)),
+            None => postcard::to_vec(self),
+            Some(_) => postcard::to_vec(&(self, self.shutdown)),
         };
         encoded.unwrap_or_default()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> postcard::Result<Self> {
-        let (mut heartbeat, rest) = postcard::take_from_bytes::<Self>(bytes)?;
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut heartbeat, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         heartbeat.shutdown = postcard::from_bytes(rest).unwrap_or_default();
-        Ok(heartbeat)
+        Some(heartbeat)
     }
 }
 

@@ -79,7 +79,7 @@ pub(crate) enum Effect {
 }
 
 /// The effects of one step. Most steps have only a response, which then needs no allocation.
-pub(crate) type Effects = smallvec::SmallVec<[Effect; 2]>;
+pub(crate) type Effects = smallvec::SmallVec<Effect, 2>;
 
 /// The replication protocol, as a step may read it.
 #[derive(Clone, Copy)]

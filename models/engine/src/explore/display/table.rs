@@ -8,7 +8,7 @@ use std::time::Duration;
 pub fn table_of(header: &[&str]) -> Table {
     let mut table = Table::new();
     table
-        .load_preset(presets::NOTHING)
+        .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_width(columns() as u16)
         .set_header(header.iter().copied());

@@ -133,7 +133,7 @@ pub fn timeouts(
     world: &World,
     id: ServerId,
     suspects: Suspects,
-) -> SmallVec<[keepright_zab::Timer; 3]> {
+) -> SmallVec<keepright_zab::Timer, 3> {
     let mut all = SmallVec::new();
     let is_any = suspects == Suspects::Any;
     let Some(zab) = world.replica(id).map(State::zab) else {

@@ -151,7 +151,7 @@ pub fn check_encoding(alone: Alone) -> Verdict {
         let mut writes = [0; 3].map(|number| submission(number, Write::CloseSession));
         change(&mut writes[1]);
         let message = forward(&alone, 2, 3, &writes);
-        let bytes = postcard::to_stdvec(&message).unwrap_or_default();
+        let bytes = postcard::to_vec(&message).unwrap_or_default();
         ensure!(
             postcard::from_bytes(&bytes).as_ref() == Ok(&message),
             "cannot decode {message:?}"
