@@ -64,7 +64,7 @@ def run_module(ca, servers, module, count):
 def test_its_suite_over_tls(start_servers, tmp_path, monkeypatch):
     packages.debian("bubblewrap")
     # Only the source distribution contains the tests.
-    monkeypatch.chdir(packages.source("zuul-source", "zuul==14.3.0"))
+    monkeypatch.chdir(packages.source("zuul-source", "zuul==15.1.0"))
     # Zuul's operators create their certificates with this script.
     run("sh", "-e", "tools/zk-ca.sh", tmp_path, "localhost")
     servers = start_servers(lambda sid: settings(tmp_path, sid))
