@@ -7,6 +7,7 @@ use keepright_types::persistent::Vector;
 use keepright_types::{Epoch, EpochId, Zxid};
 use keepright_zab::{Config, Difference, Elections, Entry, Message, Msg, Snapshot, Storage, Timer};
 use keepright_zab::{DiskState, Lineage};
+use std::assert_matches;
 
 /// Returns an ensemble with server 3 as its leader, in which all servers have delivered `count`
 /// transactions.
@@ -361,7 +362,7 @@ fn accepted_epoch_is_durable_before_ack_epoch() {
         "a duplicate NewEpoch triggers nothing"
     );
     let effects = cluster.flush(s(1), 1);
-    assert!(matches!(
+    assert_matches!(
         effects.sent[..],
         [Envelope {
             message: Message::AckEpoch(keepright_zab::AckEpoch {
@@ -371,7 +372,7 @@ fn accepted_epoch_is_durable_before_ack_epoch() {
             }),
             ..
         }]
-    ));
+    );
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::*;
 use crate::testing::{LEADING, LOOKING, TestServer, at, set};
 use crate::{Message, Msg, StateSummary};
 use keepright_types::Epoch;
+use std::assert_matches;
 
 /// Returns an empty server that listens for one heartbeat and waits for `wait` heartbeats.
 fn searching(disk_state: DiskState, wait: Option<u32>) -> TestServer {
@@ -59,10 +60,7 @@ fn evidence_from_a_non_member_lasts_until_that_server_is_empty() {
     let _ = contact(&mut server, 8, false);
     assert_eq!(heartbeats_until_candidate(&mut server), None);
     let _ = contact(&mut server, 9, false);
-    assert!(matches!(
-        server.state.search(),
-        Some(Search::Running { .. })
-    ));
+    assert_matches!(server.state.search(), Some(Search::Running { .. }));
     assert_eq!(
         contact(&mut server, 1, true),
         StepOutcome::Ignored(Ignored::NoPeer)

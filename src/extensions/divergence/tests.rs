@@ -7,6 +7,7 @@ use crate::testing::{
 use crate::{Broadcast, EpochRecord, Msg};
 use keepright_types::quorum::Membership;
 use keepright_types::small::VecMap;
+use std::assert_matches;
 
 const DIVERGENCE: Divergence = Divergence {
     reason: Reason::DuplicateEpoch(Epoch(1)),
@@ -119,7 +120,7 @@ fn learner_rejects_a_leader_that_would_truncate_committed_transactions() {
     let learner = step.as_learner().unwrap();
     let _ = learner.reject_leader(ServerId(2), Epoch(2), divergence);
     assert!(server.state.diverged.contains_key(&ServerId(2)));
-    assert!(matches!(server.sent().next(), Some(Message::Reject(_))));
+    assert_matches!(server.sent().next(), Some(Message::Reject(_)));
 }
 
 #[test]
@@ -220,7 +221,7 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
         .as_learner()
         .unwrap()
         .on_new_epoch(leader, proposal);
-    assert!(matches!(server.sent().next(), Some(Message::AckEpoch(ack)) if !ack.promise));
+    assert_matches!(server.sent().next(), Some(Message::AckEpoch(ack)) if !ack.promise);
     assert!(server.state.diverged.is_empty() && server.state.epoch().is_none());
     let new_leader = crate::NewLeader {
         epoch: other.epoch,

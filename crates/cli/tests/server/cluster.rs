@@ -4,6 +4,7 @@ use super::*;
 use keepright_client::requests::{create_with_mode, exists};
 use keepright_testing::{Ensemble, Error, Options, Role, WriteFilter};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::net::{SocketAddr, TcpListener};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -60,7 +61,7 @@ fn an_expired_session_loses_its_ephemerals_and_cannot_resume() {
     assert!(!has(&mut other, "/mine") && has(&mut other, "/other"));
     assert!(owner.call(&Request::Ping).is_err());
     assert_eq!(resume(&ensemble, &mut owner), Some(false));
-    assert!(matches!(ensemble.expire_session(7), Err(Error::Invalid(_))));
+    assert_matches!(ensemble.expire_session(7), Err(Error::Invalid(_)));
 }
 
 #[test]
@@ -176,7 +177,7 @@ fn killed_servers_keep_their_ports_and_their_data_in_memory() {
     assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     assert_ne!(ensemble.wait_for_leader().unwrap(), first);
     ensemble.stop();
-    assert!(matches!(ensemble.wait_for_leader(), Err(Error::NoQuorum)));
+    assert_matches!(ensemble.wait_for_leader(), Err(Error::NoQuorum));
     (1..=3).for_each(|server| ensemble.restart(server).unwrap());
     ensemble.wait_for_leader().unwrap();
     let mut client = connect(&ensemble, first);

@@ -3,6 +3,7 @@
 
 use super::http::ask;
 use super::*;
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -127,7 +128,7 @@ fn only_the_superuser_can_download_a_backup() {
             .success()
     );
     let reply = Server::start_in(target, "").client().ask(&get("/kept"));
-    assert!(matches!(reply.result, Ok(Response::Data(found, _)) if found[..] == data[..]));
+    assert_matches!(reply.result, Ok(Response::Data(found, _)) if found[..] == data[..]);
 
     // The server sends its files unchecked, so the command must find the corruption.
     let snapshot = server.dir.path().join("version-2/snapshot.0");

@@ -2,6 +2,7 @@
 
 use super::*;
 use keepright_data::jute;
+use std::assert_matches;
 
 #[test]
 fn a_client_with_a_later_zxid_is_rejected_and_logged_once() {
@@ -95,7 +96,7 @@ fn a_cached_list_is_current_and_deferred_responses_precede_the_close() {
     ];
     client.stream.write_all(&all.concat()).unwrap();
     let listed = client.receive(&list).result;
-    assert!(matches!(listed, Ok(Response::Children(names)) if names.len() == 12_002));
+    assert_matches!(listed, Ok(Response::Children(names)) if names.len() == 12_002);
     assert_eq!(client.receive(&count).xid, 8);
     assert_eq!(client.receive(&Request::CloseSession).xid, 9);
 }

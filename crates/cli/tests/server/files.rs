@@ -8,6 +8,7 @@ use keepright_service::TreePayload;
 use keepright_storage::{Compression, DataDir, Layout, LogEvent, LogWriter, Purge, ZooKeeperCodec};
 use keepright_types::{Epoch, Zxid};
 use keepright_zab::{Snapshot, Storage};
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -44,7 +45,7 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
     let writer = LogWriter::spawn(opened, move |event| report.send(event).unwrap()).unwrap();
     let save = |storage: &Storage<TreePayload>| {
         writer.save(storage.clone());
-        assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
+        assert_matches!(events.recv(), Ok(LogEvent::Saved(1)));
     };
     storage.accepted_epoch = Epoch(1);
     storage.current_epoch = Epoch(1);

@@ -6,6 +6,7 @@ use keepright_data::jute::{MultiResult, opcode};
 use keepright_data::znode::acl::permits;
 use keepright_data::znode::{Lifetime, path};
 use keepright_types::rng::Rng;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 
@@ -379,10 +380,8 @@ fn repeating_an_import_completes_it_after_any_of_its_writes() {
                 assert!(found.0 == *contents);
                 assert!(counters.iter().all(|(at, it)| found.1[at] >= *it));
                 let stats = ["/a/b/large", "/a/c"].map(|at| operator.ask(exists(at)));
-                assert!(
-                    matches!(stats, [Response::Stat(large), Response::Stat(small)]
-                    if large.version == 2 && small.version == 1)
-                );
+                assert_matches!(stats, [Response::Stat(large), Response::Stat(small)]
+                    if large.version == 2 && small.version == 1);
                 if !is_killed {
                     assert!(writes >= 5);
                     break;

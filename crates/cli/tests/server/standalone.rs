@@ -2,6 +2,7 @@
 
 use super::*;
 use bytes::Bytes;
+use std::assert_matches;
 
 #[test]
 fn acknowledged_writes_survive_a_clean_stop_and_a_kill() {
@@ -23,9 +24,7 @@ fn acknowledged_writes_survive_a_clean_stop_and_a_kill() {
             for i in 0..25 {
                 let path = format!("/{round}-{i}");
                 let reply = client.ask(&get(&path));
-                assert!(
-                    matches!(reply.result, Ok(Response::Data(data, _)) if data[..] == *path.as_bytes())
-                );
+                assert_matches!(reply.result, Ok(Response::Data(data, _)) if data[..] == *path.as_bytes());
             }
         }
     }

@@ -189,6 +189,7 @@ pub fn generate() -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn key_file_contains_only_generated_keys_and_comments() {
@@ -196,7 +197,7 @@ mod tests {
         let [one, other] = [generate().unwrap(), generate().unwrap()];
         let text = format!("# Keys\n{one}\n\n {other}\n");
         fs::write(&file, &text).unwrap();
-        assert!(matches!(secrets(file.path()).unwrap()[..], [one, other] if one != other));
+        assert_matches!(secrets(file.path()).unwrap()[..], [one, other] if one != other);
         fs::write(&file, text + "rubbish").unwrap();
         assert!(
             secrets(file.path())

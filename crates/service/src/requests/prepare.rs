@@ -326,6 +326,7 @@ mod tests {
     use keepright_data::znode::AuthId;
     use keepright_data::znode::Txn;
     use keepright_types::{Epoch, ServerId};
+    use std::assert_matches;
     use std::sync::LazyLock;
     use std::time::Duration;
 
@@ -508,7 +509,7 @@ mod tests {
             delete_of("/m", 1),
         ];
         let body = multi(&tree, Zxid::new(Epoch(1), 1), requester(), operations);
-        assert!(matches!(body, TxnBody::Multi(bodies) if bodies.len() == 5));
+        assert_matches!(body, TxnBody::Multi(bodies) if bodies.len() == 5);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use keepright_data::jute::Reconfiguration;
 use keepright_data::znode::TxnBody;
 use keepright_zab::{DiskState, Storage, Zab};
 use stateright::actor::{Command, Out};
+use std::assert_matches;
 
 const THREE: &str = "server.1=a:1:2;9\nserver.2=b:1:2;9\nserver.3=c:1:2;9";
 const OBSERVER: &str = "server.4=d:1:2:observer;9";
@@ -331,10 +332,7 @@ fn write_that_precedes_the_start_of_the_leader_needs_no_retransmission() {
     ensemble.outputs.clear();
     ensemble.run(1, Input::Client(1 << 33, super::actor::connect_input()));
     ensemble.advance(1);
-    assert!(matches!(
-        ensemble.outputs[..],
-        [(_, ClientOutput::Connected(_))]
-    ));
+    assert_matches!(ensemble.outputs[..], [(_, ClientOutput::Connected(_))]);
 }
 
 #[test]

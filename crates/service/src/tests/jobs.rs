@@ -7,6 +7,7 @@ use keepright_types::quorum::{Membership, ServerSet};
 use keepright_zab::Zab;
 use replica::{State, Timer};
 use stateright::actor::{Command, Out};
+use std::assert_matches;
 
 /// The budget in these tests, and the number of transactions or sessions that it allows.
 const BUDGET: usize = 40;
@@ -309,7 +310,7 @@ fn large_multi_read_is_built_off_the_loop_and_sets_its_watches() {
     let Some(ClientOutput::LongRead(read)) = server.outputs.pop() else {
         panic!("the service has built the response");
     };
-    assert!(matches!(read.respond().result, Ok(Response::Multi(all)) if all.len() == 32));
+    assert_matches!(read.respond().result, Ok(Response::Multi(all)) if all.len() == 32);
     assert_eq!(server.service().watch_count(), 2);
 }
 

@@ -3,6 +3,7 @@
 use super::*;
 use keepright_data::jute::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed, opcode};
 use keepright_data::znode::Stat;
+use std::assert_matches;
 
 const PERSISTENT: CreateMode = CreateMode::Persistent;
 const OWNER: &str = "bob:secret";
@@ -489,7 +490,5 @@ fn failed_read_in_a_multi_read_keeps_its_opcode() {
     assert_eq!(response, Ok(Response::Multi(failed)));
     let there = Request::MultiRead(vec![exists("/a", false)]);
     let response = harness.call(&client, 3, there);
-    assert!(
-        matches!(&response, Ok(Response::Multi(all)) if matches!(all[..], [MultiResult::Stat(_)]))
-    );
+    assert_matches!(&response, Ok(Response::Multi(all)) if matches!(all[..], [MultiResult::Stat(_)]));
 }

@@ -1,6 +1,7 @@
 //! Tests of local sessions and their upgrade to global sessions.
 
 use super::*;
+use std::assert_matches;
 
 /// Returns three servers with local sessions enabled.
 fn harness(upgrading: bool) -> Harness {
@@ -145,8 +146,8 @@ fn creating_an_ephemeral_upgrades_a_local_session() {
         let id = harness.handshake(elsewhere, 2, client.resumption());
         harness.settle();
         let outputs = harness.receive(id);
-        assert!(matches!(&outputs[..], [ClientOutput::Connected(response)]
-            if response.session == client.session && response.timeout_ms == 4000));
+        assert_matches!(&outputs[..], [ClientOutput::Connected(response)]
+            if response.session == client.session && response.timeout_ms == 4000);
         assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
         let client = Client { id, ..client };
         assert_eq!(

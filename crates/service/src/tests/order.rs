@@ -1,6 +1,7 @@
 //! Tests of the order of requests, responses and forwarded writes.
 
 use super::*;
+use std::assert_matches;
 
 #[test]
 fn responses_are_sent_in_request_order() {
@@ -33,7 +34,7 @@ fn responses_are_sent_in_request_order() {
         let ClientOutput::Reply { reply, .. } = &received[1] else {
             panic!("{received:?}");
         };
-        assert!(matches!(&reply.result, Ok(Response::Data(data, _)) if data[..] == *b"x"));
+        assert_matches!(&reply.result, Ok(Response::Data(data, _)) if data[..] == *b"x");
         assert_eq!(
             received[4],
             client.reply(6, 3, Err(ErrorCode::Unimplemented))
@@ -136,7 +137,7 @@ fn requests_during_the_handshake_are_handled_after_it_in_order() {
         assert_eq!(harness.receive(id), []);
         harness.settle();
         let received = harness.receive(id);
-        assert!(matches!(&received[0], ClientOutput::Connected(_)));
+        assert_matches!(&received[0], ClientOutput::Connected(_));
         let xids = received.iter().filter_map(|output| match output {
             ClientOutput::Reply { reply, .. } => Some(reply.xid),
             _ => None,
@@ -209,8 +210,5 @@ fn late_acknowledgement_of_an_earlier_stream_is_ignored() {
     harness.deliver(LEADER, 2, late);
     harness.at(2, |service, env| service.on_retransmit_timeout(env));
     harness.settle();
-    assert!(matches!(
-        &harness.receive(id)[..],
-        [ClientOutput::Connected(_)]
-    ));
+    assert_matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]);
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use keepright_data::znode;
+use std::assert_matches;
 
 /// Returns a server that has the znode `/a`, allows read-only mode and has lost its leader.
 fn partitioned() -> Harness {
@@ -160,10 +161,7 @@ fn digest_mismatch_ends_read_only_mode() {
         tick(&mut harness);
     }
     let id = harness.handshake(1, 2, read_only_request());
-    assert!(matches!(
-        harness.receive(id)[..],
-        [ClientOutput::Connected(_)]
-    ));
+    assert_matches!(harness.receive(id)[..], [ClientOutput::Connected(_)]);
     detect_mismatch(&mut harness);
     assert_eq!(harness.receive(id), [ClientOutput::Close]);
     assert!(!harness.service(1).is_read_only());

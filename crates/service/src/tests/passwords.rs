@@ -1,6 +1,7 @@
 //! Tests of the creation and the confidentiality of the ensemble's secret.
 
 use super::*;
+use std::assert_matches;
 
 #[test]
 fn first_transaction_creates_the_secret() {
@@ -35,9 +36,7 @@ fn first_transaction_creates_the_secret() {
     assert_eq!(secret::creation(tree, &harness.servers[&2].0.entropy), None);
     let moved = harness.handshake(1, 3, client.resumption());
     harness.settle();
-    assert!(
-        matches!(&harness.receive(moved)[..], [ClientOutput::Connected(r)] if r.session == client.session)
-    );
+    assert_matches!(&harness.receive(moved)[..], [ClientOutput::Connected(r)] if r.session == client.session);
 }
 
 #[test]

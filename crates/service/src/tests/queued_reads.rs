@@ -3,6 +3,7 @@
 use super::*;
 use keepright_data::jute;
 use keepright_data::jute::{KeeperList, KeeperRead};
+use std::assert_matches;
 
 const LARGE: usize = 20_000;
 
@@ -92,5 +93,5 @@ fn response_that_grew_is_deferred_and_otherwise_unchanged() {
 #[test]
 fn small_response_is_not_deferred() {
     let outputs = outputs(&get("/", false), |_| {});
-    assert!(matches!(outputs[0], ClientOutput::Reply { .. }));
+    assert_matches!(outputs[0], ClientOutput::Reply { .. });
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use keepright_data::jute::{ClientInfo, KeeperList, KeeperRead, Kinds};
+use std::assert_matches;
 
 fn children(path: &str, with_stat: bool) -> Request {
     Request::GetChildren {
@@ -236,7 +237,7 @@ fn read_uses_the_identities_from_when_it_was_sent() {
             panic!("whoAmI failed");
         };
         assert_eq!(who.len(), 1, "{who:?}");
-        assert!(matches!(result(5), Ok(Response::Data(..))));
+        assert_matches!(result(5), Ok(Response::Data(..)));
     }
 }
 

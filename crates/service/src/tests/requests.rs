@@ -1,6 +1,7 @@
 //! Tests of the effects of requests and of their responses.
 
 use super::*;
+use std::assert_matches;
 
 #[test]
 fn multi_is_atomic() {
@@ -18,7 +19,7 @@ fn multi_is_atomic() {
     let Ok(Response::Multi(results)) = harness.call(&client, 1, request) else {
         panic!("no results");
     };
-    assert!(matches!(
+    assert_matches!(
         &results[..],
         [
             MultiResult::Create(_),
@@ -26,7 +27,7 @@ fn multi_is_atomic() {
             MultiResult::Check,
             MultiResult::Delete
         ]
-    ));
+    );
     let request = Request::Multi(vec![
         create("/m", CreateMode::Persistent),
         create("/m", CreateMode::Persistent),

@@ -2,6 +2,7 @@
 
 use super::*;
 use keepright_data::znode::{Node, TreeBuilder, TxnBody};
+use std::assert_matches;
 
 #[test]
 fn session_is_created_on_every_server_with_a_clamped_timeout() {
@@ -107,10 +108,8 @@ fn leader_without_leader_serves_rejects_clients_but_keeps_their_sessions() {
     let id = harness.handshake(2, 4, client.resumption());
     harness.settle();
     let again = Client { id, ..client };
-    assert!(
-        matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
-        if response.session == again.session)
-    );
+    assert_matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
+        if response.session == again.session);
     let made = harness.call(&again, 1, create("/e", CreateMode::Ephemeral));
     assert_eq!(
         made,
@@ -530,10 +529,8 @@ fn other_session_with_the_same_cxid_does_not_complete_a_handshake() {
         "the handshake's own transaction is not applied yet"
     );
     harness.settle();
-    assert!(
-        matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
-        if response.session != earlier.session)
-    );
+    assert_matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
+        if response.session != earlier.session);
 }
 
 #[test]
@@ -580,10 +577,7 @@ fn timeout_restarts_at_the_handshake_response() {
     assert_eq!(harness.receive(id), []);
     harness.commits = true;
     harness.settle();
-    assert!(matches!(
-        &harness.receive(id)[..],
-        [ClientOutput::Connected(_)]
-    ));
+    assert_matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]);
     harness.session_ticks(5);
     assert!(harness.service(1).tree().contains("/e"));
     harness.session_ticks(1);
@@ -609,10 +603,7 @@ fn write_after_a_proposed_expiry_has_no_effect() {
     harness.commits = false;
     harness.session_ticks(5);
     let ended = harness.log.len();
-    assert!(matches!(
-        harness.log[ended - 1].1.body,
-        TxnBody::CloseSession { .. }
-    ));
+    assert_matches!(harness.log[ended - 1].1.body, TxnBody::CloseSession { .. });
     harness.send(client.id, 1, create("/a", CreateMode::Persistent));
     harness.settle();
     assert_eq!(harness.log.len(), ended);
@@ -672,10 +663,7 @@ fn in_flight_write_has_no_effect_after_the_session_resumes() {
         };
         let id = harness.handshake(3, 2, request);
         harness.settle();
-        assert!(matches!(
-            &harness.receive(id)[..],
-            [ClientOutput::Connected(_)]
-        ));
+        assert_matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]);
         let resumed = Client { id, ..client };
         let first = harness.call(&resumed, 1, exists("/late", false));
         assert_eq!(first, Err(ErrorCode::NoNode));

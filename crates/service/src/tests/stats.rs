@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::stats::{ConnectionStats, Mode, Stats};
+use std::assert_matches;
 
 fn stats(harness: &Harness, sid: u64) -> Stats {
     harness.service(sid).stats(Mode::Follower, Vec::new(), 0)
@@ -104,10 +105,7 @@ fn leader_does_not_track_local_sessions() {
     assert_eq!(stats(&harness, 2).local_sessions, 2);
     let id = harness.handshake(2, 3, clients[0].resumption());
     harness.settle();
-    assert!(matches!(
-        &harness.receive(id)[..],
-        [ClientOutput::Connected(_)]
-    ));
+    assert_matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]);
     assert_eq!(harness.service(LEADER).tracked_sessions(), 0);
 }
 

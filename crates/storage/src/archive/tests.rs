@@ -16,6 +16,7 @@ use keepright_types::storage::Retention;
 use keepright_types::{EpochId, ServerId};
 use keepright_zab::{EpochRecord, History, Snapshot, Storage};
 use proptest::prelude::*;
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::Arc;
@@ -278,15 +279,12 @@ fn check_reads(server: &Server, top: &str) {
         let read = |depth| past.subtree(top, Point::Zxid(zxid), depth);
         let by_time = past.resolve(Point::Time(time + 5));
         if zxid > server.committed {
-            assert!(matches!(read(Depth::All), Err(PastError::Future(..))));
+            assert_matches!(read(Depth::All), Err(PastError::Future(..)));
         } else if zxid < past.start.zxid {
-            assert!(matches!(read(Depth::All), Err(PastError::Purged(..))));
-            assert!(matches!(
-                by_time,
-                Err(PastError::Purged(..) | PastError::Gap { .. })
-            ));
+            assert_matches!(read(Depth::All), Err(PastError::Purged(..)));
+            assert_matches!(by_time, Err(PastError::Purged(..) | PastError::Gap { .. }));
         } else if server.skipped.contains(&zxid) && past.snapshots.iter().all(|it| it.0 != zxid) {
-            assert!(matches!(read(Depth::All), Err(PastError::Gap { .. })));
+            assert_matches!(read(Depth::All), Err(PastError::Gap { .. }));
             assert!(by_time.is_err());
         } else {
             let tree = read(Depth::All).unwrap();
@@ -324,7 +322,7 @@ fn check_feed(server: &Server, cursor: &mut Cursor, top: &str) {
     for pair in states.windows(2) {
         if server.skipped.contains(pair[1].0) {
             let read = past.read(cursor, Zxid(u64::MAX), &mut |_, _| panic!("after a gap"));
-            assert!(matches!(read, Err(PastError::Gap { .. })));
+            assert_matches!(read, Err(PastError::Gap { .. }));
             *cursor = Cursor::after(*pair[1].0);
             continue;
         }
@@ -420,7 +418,7 @@ fn a_lost_epoch_is_a_gap_even_if_the_lineage_has_forgotten_it() {
     past.metadata.lineage = Default::default();
     past.logs.remove(1);
     let read = past.read(&mut Cursor::after(Zxid::ZERO), past.end, &mut |_, _| true);
-    assert!(matches!(read, Err(PastError::Gap { after, .. }) if after == Zxid(0x1_0000_0001)));
+    assert_matches!(read, Err(PastError::Gap { after, .. }) if after == Zxid(0x1_0000_0001));
 }
 
 #[test]
@@ -584,7 +582,7 @@ fn a_corrupt_or_fuzzy_snapshot_is_not_used() {
     let read = server
         .past()
         .subtree("/a", Point::Zxid(snapshots[2].0), Depth::All);
-    assert!(matches!(read, Err(PastError::Fuzzy(zxid)) if zxid == later));
+    assert_matches!(read, Err(PastError::Fuzzy(zxid)) if zxid == later);
 }
 
 #[test]

@@ -138,6 +138,7 @@ mod tests {
     use crate::testing::file_system::{FileOp, FileSystem};
     use crate::testing::memory::Memory;
     use keepright_platform::fs::set_direct_io;
+    use std::assert_matches;
 
     /// Appends records that end before, at and after block boundaries, and checks the file after
     /// each write. Returns whether the file system accepts direct I/O, and whether the log uses it.
@@ -201,7 +202,7 @@ mod tests {
         });
         let ((), memory) =
             Memory::run(memory.files, None, || log.append(&disk, &[2; 300]).unwrap());
-        assert!(matches!(memory.operations[..], [FileOp::Write(_, 4096, _)]));
+        assert_matches!(memory.operations[..], [FileOp::Write(_, 4096, _)]);
         let surviving_bytes = |files: &FileSystem| {
             let content = files.read(&path).unwrap();
             let rest = content[HEADER.len()..].strip_prefix(&[1; 5000]).unwrap();

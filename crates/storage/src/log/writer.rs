@@ -468,6 +468,7 @@ pub(crate) fn write_group<P: Payload, C: Codec<P>>(
 mod tests {
     use super::*;
     use crate::tests::{Op, Plain, layout, open, scratch, script, write};
+    use std::assert_matches;
     use std::sync::mpsc::channel;
 
     #[test]
@@ -513,9 +514,9 @@ mod tests {
             &Arc::default(),
             |event| reported.push(event),
         );
-        assert!(matches!(
+        assert_matches!(
             reported[..],
             [LogEvent::Saved(MAX_GROUP_SAVES), LogEvent::Saved(2)]
-        ));
+        );
     }
 }

@@ -7,6 +7,7 @@ use crate::directory::layout::file_name;
 use crate::disk::files;
 use keepright_data::jute;
 use keepright_data::znode::Tree;
+use std::assert_matches;
 
 const LAST: u64 = 9;
 
@@ -223,7 +224,7 @@ fn server_does_not_send_a_backup_that_ends_before_a_known_commit() {
     let (_dir, layout) = busy_server();
     let send = |zxid| backup::send(&layout, Zxid(zxid), &mut io::sink());
     assert!(send(LAST).is_ok());
-    assert!(matches!(send(LAST + 1), Err(BackupError::Stale(_))));
+    assert_matches!(send(LAST + 1), Err(BackupError::Stale(_)));
 }
 
 /// Returns a plain archive of the files of [`busy_server`]. `change` can edit the header of each

@@ -9,6 +9,7 @@ use crate::recovery::examine;
 use crate::testing::{FileSystem, Memory, break_sector};
 use keepright_data::jute;
 use keepright_data::znode;
+use std::assert_matches;
 
 /// The sizes of the file header and of one record, in bytes.
 const START: usize = 16;
@@ -180,7 +181,7 @@ fn repair_with_wrong_digests_replaces_nothing() {
     let mut wrong = Storage::default();
     wrong.history.append(zxid, Arc::new(txn));
     let result = dir.store.apply(wrong);
-    assert!(matches!(result, Err(StorageError::DigestMismatch { .. })));
+    assert_matches!(result, Err(StorageError::DigestMismatch { .. }));
     assert!(layout.log(Zxid(2)).exists());
 }
 

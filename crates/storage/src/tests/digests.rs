@@ -8,6 +8,7 @@ use keepright_data::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_service::TreePayload;
 use keepright_types::{Epoch, EpochId, Zxid};
 use keepright_zab::{EpochRecord, Lineage};
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -139,10 +140,7 @@ fn all_wrong_digests_are_ignored_only_in_a_zookeeper_directory() {
         .set_disk_state(keepright_zab::DiskState::Wiped)
         .unwrap(); // The directory is no longer an import.
     drop(opened);
-    assert!(matches!(
-        start(&dir, true),
-        Err(StorageError::DigestMismatch { .. })
-    ));
+    assert_matches!(start(&dir, true), Err(StorageError::DigestMismatch { .. }));
 }
 
 #[test]
@@ -155,7 +153,7 @@ fn digests_in_any_character_set_are_accepted_and_reveal_a_missing_log() {
         assert!(fsck(&layout(dir.path())).unwrap().is_valid());
         fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
         let started = start(&dir, true);
-        assert!(matches!(started, Err(StorageError::DigestMismatch { .. })));
+        assert_matches!(started, Err(StorageError::DigestMismatch { .. }));
     }
 }
 
@@ -177,7 +175,7 @@ fn unknown_character_set_is_accepted_after_a_snapshot_at_the_end_of_an_epoch() {
     let dir = write();
     fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
     let started = start(&dir, true);
-    assert!(matches!(started, Err(StorageError::DigestMismatch { .. })));
+    assert_matches!(started, Err(StorageError::DigestMismatch { .. }));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use crate::log::format::{HEADER, append_record};
 use crate::metadata::lineage;
 use crate::testing::{Fault, Faults, Plan};
 use keepright_zab::{Entry, Snapshot};
+use std::assert_matches;
 use std::fs;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -60,10 +61,7 @@ fn snapshot_reveals_a_gap_at_the_end_of_an_epoch() {
     // A leader must not send the transactions around the gap to a learner.
     assert_eq!(open(&layout).unwrap().storage().history.start().0, next);
     fs::remove_file(layout.snapshot(Zxid(next))).unwrap();
-    assert!(matches!(
-        recovery_error(&layout),
-        StorageError::Incomplete { .. }
-    ));
+    assert_matches!(recovery_error(&layout), StorageError::Incomplete { .. });
 }
 
 #[test]
@@ -93,9 +91,7 @@ fn error_has_the_offset_of_the_first_invalid_record() {
     *bytes.last_mut().unwrap() = 7;
     fs::write(layout.log(Zxid(0x1_0000_0001)), bytes).unwrap();
     let second = log(&[0x1_0000_0001]).len() as u64;
-    assert!(
-        matches!(recovery_error(&layout), StorageError::Corrupt { offset, .. } if offset == second)
-    );
+    assert_matches!(recovery_error(&layout), StorageError::Corrupt { offset, .. } if offset == second);
 }
 
 #[test]
@@ -116,10 +112,7 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
         it.current = it.accepted;
         it.lineage = lineage::parse("kept 1/1-a/3").unwrap().2;
     });
-    assert!(matches!(
-        recovery_error(&layout),
-        StorageError::Incomplete { .. }
-    ));
+    assert_matches!(recovery_error(&layout), StorageError::Incomplete { .. });
 }
 
 #[test]
@@ -144,7 +137,7 @@ fn recovery_flushes_both_directories_before_completing_a_replacement() {
         let mut disk = Disk::default();
         disk.faults = Some(Arc::new(faults));
         let error = DataDir::open_on(layout.clone(), Plain, disk).err();
-        assert!(matches!(error, Some(StorageError::Io { path, .. }) if path == flushed));
+        assert_matches!(error, Some(StorageError::Io { path, .. }) if path == flushed);
     }
 }
 

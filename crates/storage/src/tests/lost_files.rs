@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::testing::{FileSystem, Memory, log_file};
+use std::assert_matches;
 
 /// Writes the saves of a server that is then killed, and removes one of its files.
 fn lose(saves: &[Op], file: fn(&Layout) -> PathBuf) -> (TempDir, Layout) {
@@ -20,7 +21,7 @@ fn loss_of_a_last_log_that_extends_beyond_the_snapshot_is_detected() {
     let saves = [Op::Append(1), Op::Append(2), Op::Compact(2, 0)];
     let (_dir, layout) = lose(&saves, |layout| layout.log(Zxid::new(Epoch(1), 1)));
     let error = open(&layout).err();
-    assert!(matches!(error, Some(StorageError::Incomplete { .. })));
+    assert_matches!(error, Some(StorageError::Incomplete { .. }));
 }
 
 #[test]

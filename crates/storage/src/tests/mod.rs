@@ -32,6 +32,7 @@ use keepright_types::{Epoch, EpochId, ServerId};
 use keepright_zab::{DiskState, Payload, Storage};
 use keepright_zab::{Entry, EpochRecord, History, Snapshot};
 use proptest::prelude::*;
+use std::assert_matches;
 use std::fs;
 use std::io;
 use std::io::{Read, Write};
@@ -372,10 +373,7 @@ fn log_truncated_at_any_byte_is_recovered_up_to_the_last_complete_record() {
         if (cut as u64) < lengths[0].0 {
             // The durable end covers the first transaction, so a power loss cannot explain
             // this.
-            assert!(matches!(
-                open(&layout).err(),
-                Some(StorageError::Incomplete { .. })
-            ));
+            assert_matches!(open(&layout).err(), Some(StorageError::Incomplete { .. }));
             continue;
         }
         let found = open(&layout).unwrap();
@@ -469,10 +467,7 @@ fn a_torn_end_before_the_last_file_is_dropped_only_if_the_next_file_continues() 
     );
     drop(found);
     fs::write(&first, &bytes[..bytes.len() - 3]).unwrap();
-    assert!(matches!(
-        open(&layout).err(),
-        Some(StorageError::Incomplete { .. })
-    ));
+    assert_matches!(open(&layout).err(), Some(StorageError::Incomplete { .. }));
 }
 
 #[test]
@@ -508,15 +503,9 @@ fn unreadable_snapshot_is_skipped_only_if_the_log_covers_it() {
     assert_eq!(all(&found.storage().history), all(&saves[2].history));
     drop(found);
     fs::remove_file(layout.log(Zxid::new(Epoch(1), 1))).unwrap();
-    assert!(matches!(
-        open(&layout).err(),
-        Some(StorageError::Incomplete { .. })
-    ));
+    assert_matches!(open(&layout).err(), Some(StorageError::Incomplete { .. }));
     fs::remove_file(layout.log(Zxid::new(Epoch(1), 4))).unwrap();
-    assert!(matches!(
-        open(&layout).err(),
-        Some(StorageError::Incomplete { .. })
-    ));
+    assert_matches!(open(&layout).err(), Some(StorageError::Incomplete { .. }));
 }
 
 #[test]

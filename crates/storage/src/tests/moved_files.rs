@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::disk::identity;
+use std::assert_matches;
 use std::fs;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -28,7 +29,7 @@ impl Running {
             events,
         };
         for op in [Op::Append(2), Op::Append(1)] {
-            assert!(matches!(running.save(op), LogEvent::Saved(1)));
+            assert_matches!(running.save(op), LogEvent::Saved(1));
         }
         running
     }
@@ -148,15 +149,9 @@ fn nothing_is_written_to_a_replaced_data_directory() {
     fs::rename(layout.snapshots(), layout.data_dir.join("elsewhere")).unwrap();
     fs::create_dir(layout.snapshots()).unwrap();
     // No save depends on the snapshot, so the log writer continues.
-    assert!(matches!(
-        running.save(Op::Compact(2, 0)),
-        LogEvent::Saved(1)
-    ));
+    assert_matches!(running.save(Op::Compact(2, 0)), LogEvent::Saved(1));
     let failed = running.save(Op::AcceptEpoch);
-    assert!(matches!(
-        failed,
-        LogEvent::Failed(StorageError::Moved { .. })
-    ));
+    assert_matches!(failed, LogEvent::Failed(StorageError::Moved { .. }));
     drop(running);
     let left: Vec<_> = fs::read_dir(layout.snapshots()).unwrap().collect();
     assert!(left.is_empty(), "{left:?}");

@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::{Fault, Faults, Plan};
 use keepright_types::Epoch;
+use std::assert_matches;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +131,7 @@ fn idle_writer_commits_the_durable_end() {
     let saves = script(&[Op::Append(1), Op::Append(1)]);
     for save in &saves {
         writer.save(save.clone());
-        assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
+        assert_matches!(events.recv(), Ok(LogEvent::Saved(1)));
     }
     let last = saves[1].history.last_zxid();
     let is_recorded = || {

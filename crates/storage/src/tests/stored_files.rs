@@ -7,6 +7,7 @@ use crate::metadata::{Copies, Metadata};
 use crate::metadata::{epochs, lineage};
 use crate::testing::{Fault, Faults, Plan};
 use keepright_types::Epoch;
+use std::assert_matches;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,10 +94,7 @@ fn failed_write_of_the_metadata_is_retried() {
 fn metadata_is_not_written_after_the_logs_were_moved() {
     let (dir, layout, mut opened) = written(&script(&[Op::Append(1), Op::Append(1)]));
     fs::rename(layout.logs(), dir.path().join("elsewhere")).unwrap();
-    assert!(matches!(
-        opened.store.commit_end(),
-        Err(StorageError::Moved { .. })
-    ));
+    assert_matches!(opened.store.commit_end(), Err(StorageError::Moved { .. }));
 }
 
 #[test]
@@ -104,7 +102,7 @@ fn history_cannot_be_truncated_below_a_stored_snapshot() {
     let saves = script(&[Op::Append(1), Op::Append(2), Op::Compact(3, 3)]);
     let (_dir, layout, mut opened) = written(&saves[1..]);
     let rejected = opened.store.apply(saves[0].clone());
-    assert!(matches!(rejected, Err(StorageError::BelowSnapshot { .. })));
+    assert_matches!(rejected, Err(StorageError::BelowSnapshot { .. }));
     assert_records(&layout, &saves[2]);
 }
 

@@ -7,6 +7,7 @@ use crate::testing::{Fault, Faults, Plan};
 use keepright_types::Epoch;
 use keepright_types::persistent::Vector;
 use keepright_zab::{Entry, Snapshot};
+use std::assert_matches;
 use std::fs;
 use std::io::{Read, Write};
 use std::sync::mpsc::{Receiver, channel};
@@ -169,7 +170,7 @@ fn snapshot_write_delays_no_save_and_captures_its_point_in_time() {
     for save in &saves {
         writer.save(save.clone());
         // This would block forever if the save waited for the snapshot.
-        assert!(matches!(events.recv().unwrap(), LogEvent::Saved(1)));
+        assert_matches!(events.recv().unwrap(), LogEvent::Saved(1));
     }
     let snapshot = layout.snapshot(Zxid::new(Epoch(1), 4));
     assert!(!snapshot.exists());
@@ -193,7 +194,7 @@ fn truncation_waits_until_the_pending_snapshot_is_written() {
     let saves = script(&[&ops[..], &[Op::TruncateAndAppend(0, 0)]].concat());
     for save in &saves[..3] {
         writer.save(save.clone());
-        assert!(matches!(events.recv().unwrap(), LogEvent::Saved(1)));
+        assert_matches!(events.recv().unwrap(), LogEvent::Saved(1));
     }
     writer.save(saves[3].clone());
     assert!(!(0..5).any(|_| pause()));
@@ -202,7 +203,7 @@ fn truncation_waits_until_the_pending_snapshot_is_written() {
         "the snapshot is not written yet"
     );
     gate.open();
-    assert!(matches!(events.recv().unwrap(), LogEvent::Saved(1)));
+    assert_matches!(events.recv().unwrap(), LogEvent::Saved(1));
 }
 
 #[test]
@@ -216,7 +217,7 @@ fn only_the_newest_queued_snapshot_is_written() {
     let saves = script(&ops);
     for save in &saves {
         writer.save(save.clone());
-        assert!(matches!(events.recv().unwrap(), LogEvent::Saved(1)));
+        assert_matches!(events.recv().unwrap(), LogEvent::Saved(1));
     }
     gate.open();
     drop(writer);

@@ -7,6 +7,7 @@ use crate::inspect::{FileState, fsck};
 use keepright_data::znode::{Acl, AuthId, ErrorCode, Perms, SessionId, Tree, TxnBody, acl};
 use keepright_service::TreePayload;
 use keepright_types::Epoch;
+use std::assert_matches;
 use std::fs;
 use std::io::Write;
 use tempfile::TempDir;
@@ -323,10 +324,10 @@ fn repeated_zxid_is_skipped_for_a_failure_and_corrupt_for_a_change() {
     let two_changes = [create(6, "/a"), create(6, "/b")];
     let backwards = [create(6, "/a"), create(7, "/b"), failure(6, -5)];
     for bodies in [&two_changes[..], &backwards] {
-        assert!(matches!(
+        assert_matches!(
             tree(&[start(), ("log.6", log(bodies))]),
             Err(StorageError::Corrupt { .. })
-        ));
+        );
     }
 }
 
@@ -609,10 +610,7 @@ fn standalone_zookeeper_counts_past_the_end_of_the_counter() {
             log(&[create(last, "/a"), create(last + 3, "/c")]),
         ),
     ];
-    assert!(matches!(
-        self::tree(&gap),
-        Err(StorageError::Incomplete { .. })
-    ));
+    assert_matches!(self::tree(&gap), Err(StorageError::Incomplete { .. }));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! encoded by hand from ZooKeeper's record definitions.
 
 use super::*;
+use std::assert_matches;
 
 /// These are the exact bytes that kazoo 2.11 sends.
 #[test]
@@ -260,22 +261,22 @@ fn the_transactions_of_other_zookeepers_are_read() {
     let ttl = Lifetime::Ttl(Ttl::new(0x1234).unwrap());
     let create = |ttl| format!("{create} {ttl}");
     assert_eq!(read(21, &create("0000000000001234")), Ok(of_lifetime(ttl)));
-    assert!(matches!(
+    assert_matches!(
         read(21, &create("0000000000000000")),
         Err(DecodeError::Unknown { value: 0, .. })
-    ));
+    );
     let delete = TxnBody::Delete { path: "/a".into() };
     assert_eq!(read(20, "000000022f61"), Ok(delete));
     // A multi cannot contain a multi.
     let nested = "00000001 0000000e 00000004 00000000";
-    assert!(matches!(
+    assert_matches!(
         read(14, nested),
         Err(DecodeError::Unknown { value: 14, .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         read(2, "000000022f61 00"),
         Err(DecodeError::TrailingBytes { .. })
-    ));
+    );
 }
 
 #[test]

@@ -239,6 +239,7 @@ mod tests {
     use super::*;
     use crate::config::jaas::Password;
     use proptest::prelude::*;
+    use std::assert_matches;
 
     fn users() -> Users {
         let pairs = [("ann", "secret"), ("jürgen", "pässword"), ("山", "川")];
@@ -250,7 +251,7 @@ mod tests {
     fn challenged() -> DigestMd5 {
         let mut exchange = DigestMd5::Fresh;
         let step = exchange.step(&users(), b"", || "N".into());
-        assert!(matches!(step, Ok(TokenOutcome::Challenge(_))));
+        assert_matches!(step, Ok(TokenOutcome::Challenge(_)));
         exchange
     }
 
@@ -312,7 +313,7 @@ mod tests {
         let mut exchange = challenged();
         let token = response(&FIELDS, "secret");
         let step = exchange.step(&users(), &token, || unreachable!()).unwrap();
-        assert!(matches!(step, TokenOutcome::Authenticated { user, .. } if user == "ann"));
+        assert_matches!(step, TokenOutcome::Authenticated { user, .. } if user == "ann");
         let again = exchange.step(&users(), &token, || unreachable!());
         assert_eq!(again, Err(SaslError::Finished));
         let end = exchange.step(&users(), b"", || unreachable!());
@@ -323,9 +324,7 @@ mod tests {
     fn a_response_to_another_challenge_is_rejected() {
         let mut other = DigestMd5::Fresh;
         let challenge = other.step(&users(), b"", || "M".into()).unwrap();
-        assert!(
-            matches!(challenge, TokenOutcome::Challenge(text) if text.windows(9).any(|w| w == b"nonce=\"M\""))
-        );
+        assert_matches!(challenge, TokenOutcome::Challenge(text) if text.windows(9).any(|w| w == b"nonce=\"M\""));
         let replayed = other.step(&users(), &response(&FIELDS, "secret"), || unreachable!());
         assert_eq!(replayed, Err(SaslError::Unexpected("nonce")));
         // The client gets no second attempt.
@@ -388,9 +387,7 @@ mod tests {
     fn names_and_passwords_may_contain_any_unicode() {
         for (user, password) in [("jürgen", "pässword"), ("山", "川")] {
             let step = respond(&response(&with("username", Some(user)), password)).unwrap();
-            assert!(
-                matches!(step, TokenOutcome::Authenticated { user: auth_ids, .. } if auth_ids == user)
-            );
+            assert_matches!(step, TokenOutcome::Authenticated { user: auth_ids, .. } if auth_ids == user);
         }
     }
 

@@ -224,6 +224,7 @@ mod tests {
     use super::*;
     use crate::config::jaas::Password;
     use bytes::Bytes;
+    use std::assert_matches;
 
     fn authenticator(security: &Security) -> Authenticator {
         Authenticator::new(
@@ -378,10 +379,10 @@ mod tests {
     fn failed_sasl_closes_the_connection_or_leaves_it_unauthenticated() {
         let rejected_with = |security: &Security| {
             let mut authenticator = authenticator(security);
-            assert!(matches!(
+            assert_matches!(
                 authenticator.admit(sasl(b"")),
                 Admission::Authentication { result: Ok(_), .. }
-            ));
+            );
             let respond = authenticator.admit(sasl(b"username=\"ann\""));
             assert_eq!(
                 authenticator.schemes.len(),

@@ -3,6 +3,7 @@
 use super::*;
 use crate::capacity::{Capacities, Capacity, MemoryPressure, Resources};
 use keepright_types::storage::DiskSpace;
+use std::assert_matches;
 
 const FULL: Result<(), ErrorCode> = Err(ErrorCode::SystemError);
 
@@ -273,10 +274,7 @@ fn connection_is_closed_if_there_are_too_many_sessions() {
     let resumed = harness.handshake(1, 3, first.resumption());
     harness.settle();
     assert_eq!(harness.receive(second), [ClientOutput::Close]);
-    assert!(matches!(
-        harness.receive(resumed)[..],
-        [ClientOutput::Connected(_)]
-    ));
+    assert_matches!(harness.receive(resumed)[..], [ClientOutput::Connected(_)]);
 
     let (config, _) = harness.servers.get_mut(&2).unwrap();
     (config.local_sessions, config.local_sessions_upgrading) = (true, true);

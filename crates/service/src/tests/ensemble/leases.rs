@@ -1,6 +1,7 @@
 //! Tests of session leases, with a client that holds a lock and pings like ZooKeeper's libraries.
 
 use super::*;
+use std::assert_matches;
 
 const TIMEOUT_MS: u64 = 1200;
 const STEP_MS: u64 = 10;
@@ -115,7 +116,7 @@ fn client_of_a_healthy_quorum_never_waits() {
             run.ping_for(70);
             assert_eq!(run.received_at, run.sent_at);
             run.change_root(1);
-            assert!(matches!(run.receive()[..], [ClientOutput::Events(_)]));
+            assert_matches!(run.receive()[..], [ClientOutput::Events(_)]);
         }
         assert!(!run.is_closed && !run.has_expired());
     }
@@ -180,7 +181,7 @@ fn response_for_a_late_client_waits_and_no_read_overtakes_it() {
     );
     run.ensemble.isolated.clear();
     run.ensemble.advance(20);
-    assert!(matches!(run.receive()[..], [ClientOutput::Reply { .. }]));
+    assert_matches!(run.receive()[..], [ClientOutput::Reply { .. }]);
 }
 
 #[test]
@@ -189,7 +190,7 @@ fn late_client_gets_its_events_at_once_and_a_close_before_its_session_expires() 
         let mut run = Run::new(mode, TIMEOUT_MS);
         run.ensemble.advance(700);
         run.change_root(1);
-        assert!(matches!(run.receive()[..], [ClientOutput::Events(_)]));
+        assert_matches!(run.receive()[..], [ClientOutput::Events(_)]);
         while run.receive().is_empty() {
             assert!(!run.has_expired());
             run.ensemble.advance(1);
@@ -209,7 +210,7 @@ fn pause_of_the_server_does_not_make_its_client_late() {
     run.change_root(1);
     assert_eq!(run.receive(), []);
     run.send(Request::Ping);
-    assert!(matches!(run.receive()[..], [ClientOutput::Events(_), _]));
+    assert_matches!(run.receive()[..], [ClientOutput::Events(_), _]);
 }
 
 #[test]
@@ -219,7 +220,7 @@ fn reads_continue_without_a_leader_until_the_lease_ends() {
     run.ensemble.run(run.sid, Input::Links(Default::default()));
     assert!(run.ensemble.service(run.sid).is_holding());
     run.send(get("/", false));
-    assert!(matches!(run.receive()[..], [ClientOutput::Reply { .. }]));
+    assert_matches!(run.receive()[..], [ClientOutput::Reply { .. }]);
 }
 
 impl Run {
@@ -332,10 +333,10 @@ fn close_session_needs_no_lease() {
     let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
     run.ensemble.advance(700);
     run.send(Request::CloseSession);
-    assert!(matches!(
+    assert_matches!(
         run.receive()[..],
         [ClientOutput::Reply { .. }, ClientOutput::Close]
-    ));
+    );
 }
 
 #[test]
