@@ -1,34 +1,32 @@
 """Tests real sockets on difficult paths: a small MTU, translated addresses, and filters."""
 
-import shutil
 import subprocess
 
 import pytest
 
+from harness import packages
 from harness.network import IDS, MovableEnsemble, Server, Writer, whole
 from harness.process import eventually, output, run
 
 pytestmark = [pytest.mark.quick, pytest.mark.namespaces]
 
 
-class Ensemble(MovableEnsemble):
-    """Three servers. With nftables, they know each other only by translated addresses."""
+@pytest.fixture(autouse=True)
+def nftables():
+    packages.debian("network")
 
-    def __init__(self, binary, folder):
-        super().__init__(binary, folder)
-        self.translates = shutil.which("nft") is not None
+
+class Ensemble(MovableEnsemble):
+    """Three servers that know each other only by translated addresses."""
 
     def start(self, sid, host):
         def name(peer):
-            if not self.translates:
-                return self.network.address(peer)
             return "0.0.0.0" if peer == sid else f"10.96.0.{peer}"
 
-        if self.translates:
-            # The newest rule applies to new flows. The kernel keeps translating the existing ones.
-            chain = "add chain ip nat services { type nat hook prerouting priority dstnat; }"
-            rule = f"insert rule ip nat services ip daddr 10.96.0.{sid} dnat to {self.network.address(host)}"
-            run("nft", "-f", "-", input=f"add table ip nat\n{chain}\n{rule}\n")
+        # The newest rule applies to new flows. The kernel keeps translating the existing ones.
+        chain = "add chain ip nat services { type nat hook prerouting priority dstnat; }"
+        rule = f"insert rule ip nat services ip daddr 10.96.0.{sid} dnat to {self.network.address(host)}"
+        run("nft", "-f", "-", input=f"add table ip nat\n{chain}\n{rule}\n")
         self.servers[sid] = Server(sid, self.binary, self.network, self.folder, host, name)
 
     def fragments(self, host):
@@ -54,8 +52,6 @@ def large_writes_pass_a_small_mtu_without_fragments(ensemble):
 
 
 def a_server_is_reached_after_its_translation_changes(ensemble):
-    if not ensemble.translates:
-        return print("skipped address translation: needs nftables")
     ensemble.stop(3)
     run(*ensemble.network.inside(3), "ip", "link", "set", "eth0", "down")
     # The moved server cannot connect to the others, so they must find it.
@@ -72,8 +68,6 @@ def test_small_mtu_and_address_translation(keepright, tmp_path):
 
 def start_behind_filters(binary, folder):
     """Return an ensemble that serves, and a function that drops packets which a server receives."""
-    if not shutil.which("nft"):
-        pytest.skip("needs nftables")
     ensemble = MovableEnsemble(binary, folder)
     for sid in IDS:
         ensemble.servers[sid] = Server(sid, binary, ensemble.network, folder)
