@@ -58,7 +58,9 @@ fn arm(sh: &Shell, _: &Options) -> Result<()> {
         .env("QEMU_LD_PREFIX", "/usr/aarch64-linux-gnu")
         // Otherwise the programs would restart themselves outside the emulator.
         .env("GLIBC_TUNABLES", "")
-        .env("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
+        .env("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1")
+        .env("MIMALLOC_ALLOW_THP", "0")
+        .env("MIMALLOC_ARENA_PURGE_MULT", "1");
     Ok(test.run()?)
 }
 

@@ -1,5 +1,7 @@
 //! The commands of `keepright`: the server, a local test cluster, and the tools for operators.
 
+#[cfg(feature = "mimalloc")]
+mod allocator;
 mod bench;
 mod cluster;
 mod config_check;
@@ -33,11 +35,6 @@ use options::Global;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
-
-/// With mimalloc, a write takes a fifth less CPU time than with the system allocator.
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The exit code for an invalid command line (`EX_USAGE` in `sysexits.h`).
 const EXIT_USAGE: u8 = 64;

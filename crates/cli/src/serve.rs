@@ -44,7 +44,8 @@ pub struct Options {
 
 /// Runs the server until it is stopped or fails.
 pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
-    configure_allocator();
+    #[cfg(feature = "mimalloc")]
+    crate::allocator::configure();
     let environment = Environment::of_process();
     let load = || match &options.config {
         Some(path) => Config::load_with(path, &options.define),
@@ -53,6 +54,8 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     let config = environment.load_for_start(options.config.as_deref(), &options.define)?;
     let missing_logs = crate::config_check::check_logs(&config)?;
     image::leave_root(&config)?;
+    #[cfg(feature = "mimalloc")]
+    crate::allocator::release_periodically()?;
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }
@@ -80,18 +83,6 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         tracing::error!(%error, "failed to restart");
     }
     result.map_err(image::name_owner)
-}
-
-/// Replaces this process with one whose allocator reuses the memory of old snapshots.
-///
-/// With its default, mimalloc 3 leaves much of that memory unused, and a large tree under random
-/// writes needs a quarter more. It reads its options only at startup. The server continues unchanged
-/// if the user has set this one, or if the restart fails.
-fn configure_allocator() {
-    const OPTION: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
-    if cfg!(feature = "mimalloc") && std::env::var_os(OPTION).is_none() {
-        keepright_platform::process::restart(&[(OPTION, "-1")]);
-    }
 }
 
 /// Sets and returns the log level. `logLevel` takes precedence over `RUST_LOG` and the default.
