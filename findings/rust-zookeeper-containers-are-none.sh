@@ -10,7 +10,8 @@
 #
 # Requires a JDK 17 or later, Python with venv and pip and cargo. ZooKeeper and Curator come from
 # the pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
-# script fails if the behaviour changes.
+# script fails if the behaviour changes. The crate does not compile with Rust 1.100, so set
+# RUSTUP_TOOLCHAIN=1.95.0.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

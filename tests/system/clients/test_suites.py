@@ -88,7 +88,7 @@ def test_aiozk(servers):
 @pytest.mark.settings(*SUITE_SETTINGS)
 def test_node_native(servers):
     modules = packages.npm("node-native")
-    command = ["node", modules / "ava/entrypoints/cli.mjs", "tests/integration/*.js", "--"]
+    command = ["node", modules / "ava/entrypoints/cli.js", "tests/integration/*.js", "--"]
     run_suite(servers, lambda hosts, _: run(*command, hosts, cwd=modules / "zookeeper"))
 
 
@@ -134,7 +134,14 @@ def test_go(replace_java, spawn, tmp_path):
 @pytest.mark.parametrize("name, version", [("zookeeper", "0.8.0"), ("zookeeper-async", "5.0.0")])
 def test_rust(replace_java, name, version):
     replace_java(f'"{sys.executable}" "{ADAPTERS}/rust_java.py" "$@"')
-    run("cargo", "test", "--quiet", "--tests", cwd=crate(name, version))
+    source = crate(name, version)
+    if name == "zookeeper":
+        # Rust 1.100 no longer infers the type `()` for an unused response.
+        calls = ["(OpCode::AddWatch,", "(OpCode::RemoveWatches,"]
+        patch(
+            source / "src/zookeeper.rs", {f"request{it}": f"request::<_, ()>{it}" for it in calls}
+        )
+    run("cargo", "test", "--quiet", "--tests", cwd=source)
 
 
 def test_rust_zookeeper_client():

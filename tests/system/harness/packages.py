@@ -55,6 +55,8 @@ NPM = {
     "node-native": "zookeeper@7.3.0 ava@8.6.1",
     "typescript": "typescript@7.1.2 @types/node@26.6.13 @types/node-zookeeper-client@1.1.0",
 }
+# Each edit has a file, a text and its replacement. Without it, the package does not compile.
+NPM_EDITS = {"node-native": [("zookeeper/src/node-zk.cpp", ", DEFAULT,", ", Nan::DEFAULT,")]}
 # Each entry maps programs or files to the packages that provide them.
 DEBIAN = {
     "aarch64": {
@@ -166,7 +168,12 @@ def npm(name):
     def install(directory):
         (directory / "package.json").write_text('{"private": true}')
         options = ["--no-audit", "--no-fund", "--legacy-peer-deps", "--loglevel=error"]
-        _run("npm", "install", "--prefix", directory, *options, *NPM[name].split())
+        options += ["--prefix", directory]
+        _run("npm", "install", "--ignore-scripts", *options, *NPM[name].split())
+        for file, old, new in NPM_EDITS.get(name, []):
+            source = directory / "node_modules" / file
+            source.write_text(source.read_text().replace(old, new))
+        _run("npm", "rebuild", *options)
 
     return cached(name, NPM[name], install) / "node_modules"
 
