@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs libFuzzer on all targets, or on the named ones. Needs stable Rust and a C++ compiler.
-#   [SECONDS_EACH=600] [JOBS=2] tests/fuzz/run.sh [TARGET...]
+#   [SECONDS_EACH=600] [JOBS=2] [OPT_LEVEL=2] tests/fuzz/run.sh [TARGET...]
 # The limit is CPU time, so the load of the machine does not affect the result. A failing input is
 # written to tests/fuzz/artifacts, and the exit status is then 1.
 set -eu
@@ -35,7 +35,7 @@ fi
 # An explicit --target keeps these flags away from build scripts and procedural macros.
 coverage="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters"
 coverage="$coverage -Cllvm-args=-sanitizer-coverage-pc-table -Cllvm-args=-sanitizer-coverage-trace-compares"
-RUSTFLAGS="--cfg fuzzing -Cdebug-assertions -Copt-level=2 $coverage" \
+RUSTFLAGS="--cfg fuzzing -Cdebug-assertions -Copt-level=${OPT_LEVEL:-2} $coverage" \
     cargo build --locked --release --target "$host" --target-dir target --bin fuzz
 names="${*:-$(sed -n 's/^    name: "\(.*\)",$/\1/p' src/*.rs)}"
 echo "$names" | xargs -n 1 -P "${JOBS:-2}" sh ./run.sh --one || exit 1

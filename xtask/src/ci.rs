@@ -16,17 +16,18 @@ const STEPS: &[Step] = &[
     Step::new("tidy", |sh, _| {
         Ok(sh.cmd(tools::this_program()?).arg("tidy").run()?)
     })
-    .starts_with("build"),
+    .after(&[]),
     Step::new("install", |sh, _| {
         tools::install(sh, "debian", "solvers").map(drop)
     })
-    .starts_with("build"),
+    .after(&[]),
     Step::new("smoke", smoke),
     Step::new("check", |sh, options| checker(sh, options, "check", &[])),
     Step::new("check-server", |sh, options| {
         checker(sh, options, "check-server", &[])
     }),
     Step::new("proof", |sh, options| {
+        tools::install(sh, "debian", "solvers")?;
         // The limit is in real time, and the solver has a low priority.
         checker(
             sh,
@@ -45,16 +46,15 @@ const STEPS: &[Step] = &[
         )
     }),
     // These two steps often wait, so the ones above run beside them at low priority.
-    Step::new("client", client).starts_with("smoke"),
-    Step::new("tests", tests).starts_with("smoke"),
+    Step::new("client", client).after(&["build"]),
+    Step::new("tests", tests).after(&["build"]),
 ];
 
 /// Runs the selected steps, and ends with the summary of `cargo test`.
 pub fn run(sh: &Shell, options: &Options) -> Result<()> {
     // Each crate is compiled only once, so incremental compilation would only cost time.
     sh.set_var("CARGO_INCREMENTAL", "0");
-    // The compiler is faster with huge pages.
-    sh.set_var("MALLOC_CONF", "thp:always,metadata_thp:always");
+    tools::compile_with_huge_pages(sh);
     if sh.var_os("RUSTC_WRAPPER").is_none() {
         sh.set_var("RUSTC_WRAPPER", sh.current_dir().join(".ci/rustc"));
     }

@@ -38,7 +38,11 @@ enum Task {
     /// Run a benchmark.
     Bench(Forwarded),
     /// Build the book and its lessons in target/book, and check its links.
-    Book,
+    Book {
+        /// Take `check`, `check-server` and `keepright` from this directory.
+        #[arg(long, value_name = "DIR")]
+        programs: Option<PathBuf>,
+    },
     /// Build the packaged program, target/pgo/keepright, with profile-guided optimization.
     Pgo {
         /// Use this profile of a release, instead of compiling twice and recording one.
@@ -117,7 +121,7 @@ fn run(task: Task) -> Result<()> {
         Task::Overnight(options) => overnight::run(sh, options),
         Task::Candidate(options) => candidate::run(sh, options),
         Task::Bench(rest) => tools::bench(sh, &rest.words()),
-        Task::Book => tools::book(sh),
+        Task::Book { programs } => tools::book(sh, programs.as_deref()),
         Task::Pgo { profile } => pgo::build(sh, profile.as_deref()).map(drop),
         Task::Release { directory, binary } => release::all(sh, &directory, binary.as_deref()),
         Task::Jar(package) => package.build(sh, release::jar),

@@ -5,7 +5,8 @@ use anyhow::{Result, ensure};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 use xshell::Shell;
 
 #[derive(clap::Args)]
@@ -50,21 +51,25 @@ type Record = fn(&Shell, &Options, &str) -> Result<PathBuf>;
 
 type Action = fn(&Shell, &Options) -> Result<()>;
 
+/// A part of a task, which runs in a process of its own.
 #[derive(Clone, Copy)]
 pub struct Step {
     pub name: &'static str,
     action: Action,
     is_logged: bool,
-    starts_with: Option<&'static str>,
+    is_idle: bool,
+    after: Option<&'static [&'static str]>,
 }
 
 impl Step {
+    /// Creates a step of the main sequence, which starts when the previous such step has ended.
     pub const fn new(name: &'static str, action: Action) -> Self {
         Self {
             name,
             action,
             is_logged: false,
-            starts_with: None,
+            is_idle: false,
+            after: None,
         }
     }
 
@@ -74,16 +79,25 @@ impl Step {
         self
     }
 
-    /// Starts the step in the background when the runner reaches the step `earlier`. At the step's
-    /// own position, the runner waits for it. It then prints the output, unless the step is logged.
-    /// A logged step in the background has the lowest priority.
-    pub const fn starts_with(mut self, earlier: &'static str) -> Self {
-        self.starts_with = Some(earlier);
+    /// Runs the step at the lowest priority, so that it uses only the time that others leave.
+    pub const fn idle(mut self) -> Self {
+        self.is_idle = true;
         self
+    }
+
+    /// Takes the step out of the main sequence, and starts it when the `earlier` steps have ended.
+    /// Unless the step is logged, the runner prints its output when it ends.
+    pub const fn after(mut self, earlier: &'static [&'static str]) -> Self {
+        self.after = Some(earlier);
+        self
+    }
+
+    fn writes_to_terminal(&self) -> bool {
+        !self.is_logged && self.after.is_none()
     }
 }
 
-/// Runs the selected steps of the subcommand `task` in order.
+/// Runs the selected steps of the subcommand `task`, each as soon as its predecessors have ended.
 pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<()> {
     let names: Vec<_> = steps.iter().map(|step| step.name).collect();
     for name in options.only.iter().chain(&options.skip) {
@@ -106,31 +120,7 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
     }
 
     let start = Instant::now();
-    let mut background = Vec::new();
-    let mut failed = Vec::new();
-    for step in steps {
-        for later in selected().filter(|later| later.starts_with == Some(step.name)) {
-            // If the inputs are missing, the step reports that at its own position.
-            if let Ok(record) = find_record(sh, later, options)
-                && !record.is_some_and(|it| it.exists())
-            {
-                background.push(Job::start(sh, task, later, options)?);
-            }
-        }
-        if !options.selects(step.name) {
-            continue;
-        }
-        println!("\n=== {} (after {})", step.name, elapsed(start));
-        let started = background.iter().position(|it| it.name == step.name);
-        let started = started.map(|index| background.remove(index));
-        if let Err(error) = complete(sh, task, step, options, started) {
-            println!("FAILED: {}: {error:#}", step.name);
-            failed.push(step.name);
-            if !options.keep_going {
-                break;
-            }
-        }
-    }
+    let failed = schedule(sh, task, steps, options)?;
     ensure!(
         failed.is_empty(),
         "some steps failed; to repeat them, run `cargo xtask {task} --only {}`",
@@ -146,47 +136,73 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
     Ok(())
 }
 
+/// Runs the selected steps, and returns the names of those that have failed.
+fn schedule(
+    sh: &Shell,
+    task: &str,
+    steps: &[Step],
+    options: &Options,
+) -> Result<Vec<&'static str>> {
+    let start = Instant::now();
+    let mut waiting = with_predecessors(steps);
+    let mut running: Vec<Job> = Vec::new();
+    let mut ended = Vec::new();
+    let mut failed = Vec::new();
+    while ended.len() < steps.len() && (failed.is_empty() || options.keep_going) {
+        let is_ready = |earlier: &[&str]| earlier.iter().all(|name| ended.contains(name));
+        if let Some(index) = waiting.iter().position(|(_, earlier)| is_ready(earlier)) {
+            let (step, _) = waiting.remove(index);
+            // A step that is not selected still orders the steps before and after it.
+            if options.selects(step.name) {
+                println!("\n=== {} (after {})", step.name, elapsed(start));
+                if !has_passed(sh, &step, options) {
+                    running.push(Job::start(sh, task, step, options)?);
+                    continue;
+                }
+            }
+            ended.push(step.name);
+        } else if let Some(index) = running.iter_mut().position(Job::has_ended) {
+            let mut job = running.remove(index);
+            if let Err(error) = job.report() {
+                println!("FAILED: {}: {error:#}", job.step.name);
+                failed.push(job.step.name);
+            }
+            ended.push(job.step.name);
+        } else {
+            ensure!(
+                !running.is_empty(),
+                "the step {} waits for an unknown step, or for itself",
+                waiting[0].0.name
+            );
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+    Ok(failed)
+}
+
+/// Pairs each step with the names of the steps that must end before it starts.
+fn with_predecessors(steps: &[Step]) -> Vec<(Step, Vec<&'static str>)> {
+    let mut previous = None;
+    let pair = |step: &Step| match step.after {
+        Some(earlier) => (*step, earlier.to_vec()),
+        None => (*step, Vec::from_iter(previous.replace(step.name))),
+    };
+    steps.iter().map(pair).collect()
+}
+
+/// Returns whether the step has passed with its current inputs, and prints that result. If the
+/// inputs are missing, the step itself reports the error.
+fn has_passed(sh: &Shell, step: &Step, options: &Options) -> bool {
+    let record = find_record(sh, step, options).ok().flatten();
+    let duration = record.and_then(|it| sh.read_file(it).ok());
+    duration
+        .inspect(|it| println!("passed before with the same inputs:\n{it}"))
+        .is_some()
+}
+
 fn find_record(sh: &Shell, step: &Step, options: &Options) -> Result<Option<PathBuf>> {
     let find = |find: Record| find(sh, options, step.name);
     options.record.map(find).transpose()
-}
-
-/// Runs a step, or waits for the process that has `started` it in the background.
-fn complete(
-    sh: &Shell,
-    task: &str,
-    step: &Step,
-    options: &Options,
-    started: Option<Job>,
-) -> Result<()> {
-    if started.is_none()
-        && let Some(record) = find_record(sh, step, options)?.filter(|it| it.exists())
-    {
-        println!(
-            "passed before with the same inputs:\n{}",
-            sh.read_file(record)?
-        );
-        return Ok(());
-    }
-    let mut job = match started {
-        Some(job) => job,
-        None if step.is_logged => Job::start(sh, task, step, options)?,
-        None => return perform(sh, step, options),
-    };
-    let result = job.wait();
-    let output = String::from_utf8_lossy(&fs::read(&job.log)?).into_owned();
-    let prefix = format!("--- {} took ", step.name);
-    let duration = output.lines().rfind(|it| it.starts_with(&prefix));
-    let duration = duration.unwrap_or_default();
-    println!(
-        "{}",
-        if step.is_logged {
-            duration
-        } else {
-            output.trim_end()
-        }
-    );
-    result
 }
 
 /// Returns the path of a step's log, and creates its directory.
@@ -196,7 +212,7 @@ pub fn log_path(sh: &Shell, task: &str, step: &str) -> Result<PathBuf> {
 }
 
 /// Runs a step in this process, prints its duration and the CPU time of its commands, and records
-/// its success. The record therefore survives if the runner is interrupted before it reaches the step.
+/// its success.
 fn perform(sh: &Shell, step: &Step, options: &Options) -> Result<()> {
     let record = find_record(sh, step, options)?;
     let start = Instant::now();
@@ -232,40 +248,54 @@ fn elapsed(start: Instant) -> String {
     format!("{} min {:02} s", seconds / 60, seconds % 60)
 }
 
-/// A step that runs in another process, with its output in a file.
+/// A step that runs in another process.
 struct Job {
-    name: &'static str,
+    step: Step,
     process: Child,
-    log: PathBuf,
+    /// The file with the output, unless that goes to the terminal.
+    log: Option<PathBuf>,
 }
 
 impl Job {
-    fn start(sh: &Shell, task: &str, step: &Step, options: &Options) -> Result<Self> {
-        let name = step.name;
-        let log = log_path(sh, task, name)?;
-        let file = File::create(&log)?;
-        let is_idle = step.is_logged && step.starts_with.is_some();
+    fn start(sh: &Shell, task: &str, step: Step, options: &Options) -> Result<Self> {
         let mut command = Command::new("nice");
-        command.args(["-n", if is_idle { "19" } else { "0" }]);
+        command.args(["-n", if step.is_idle { "19" } else { "0" }]);
         command.arg(tools::this_program()?);
-        command.args([task, "--child", name]);
+        command.args([task, "--child", step.name]);
         command.args(options.keep_going.then_some("--keep-going"));
         if let Some(programs) = &options.programs {
             command.arg("--programs").arg(programs);
         }
-        command
-            .stdin(Stdio::null())
-            .stdout(file.try_clone()?)
-            .stderr(file);
-        Ok(Self {
-            name,
-            process: command.spawn()?,
-            log,
-        })
+        let mut log = None;
+        if !step.writes_to_terminal() {
+            let file = File::create(log.insert(log_path(sh, task, step.name)?))?;
+            command.stdout(file.try_clone()?).stderr(file);
+        }
+        let process = command.stdin(Stdio::null()).spawn()?;
+        Ok(Self { step, process, log })
     }
 
-    fn wait(&mut self) -> Result<()> {
-        ensure!(self.process.wait()?.success(), "see {}", self.log.display());
+    fn has_ended(&mut self) -> bool {
+        !matches!(self.process.try_wait(), Ok(None))
+    }
+
+    /// Prints the output or the duration of a step that has ended, and returns its result.
+    fn report(&mut self) -> Result<()> {
+        let has_passed = self.process.wait()?.success();
+        let Some(log) = &self.log else {
+            ensure!(has_passed, "see its output above");
+            return Ok(());
+        };
+        let bytes = fs::read(log)?;
+        let output = String::from_utf8_lossy(&bytes);
+        if self.step.is_logged {
+            let prefix = format!("--- {} took ", self.step.name);
+            let duration = output.lines().rfind(|it| it.starts_with(&prefix));
+            println!("{}", duration.unwrap_or_default());
+        } else {
+            println!("\n=== output of {}\n{}", self.step.name, output.trim_end());
+        }
+        ensure!(has_passed, "see {}", log.display());
         Ok(())
     }
 }

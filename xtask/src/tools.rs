@@ -4,12 +4,12 @@ use anyhow::{Context, Result, ensure};
 use base64::prelude::*;
 use std::env;
 use std::io::{self, BufRead, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use xshell::{Cmd, Shell, cmd};
 
 /// The option that gives the server the features of a release package.
-pub const PACKAGE_FEATURES: &str = "--features=kerberos,opentelemetry";
+const PACKAGE_FEATURES: &str = "--features=kerberos,opentelemetry";
 
 /// Returns the absolute path of Cargo's build directory.
 pub fn target(sh: &Shell) -> PathBuf {
@@ -67,9 +67,10 @@ pub fn tee(command: Cmd, output: &mut String) -> Result<()> {
     Ok(())
 }
 
-/// Builds `target/debug/keepright` alone, so that it has exactly the features of a release package.
-pub fn build_server(sh: &Shell) -> Result<()> {
-    Ok(cmd!(sh, "cargo build --locked -p keepright {PACKAGE_FEATURES}").run()?)
+/// Makes the compiler faster in all later commands of `sh`. The variable affects every program that
+/// uses jemalloc, so the suites with real applications run without it.
+pub fn compile_with_huge_pages(sh: &Shell) {
+    sh.set_var("MALLOC_CONF", "thp:always,metadata_thp:always");
 }
 
 pub fn pytest(sh: &Shell, arguments: &[&str]) -> Result<()> {
@@ -125,8 +126,10 @@ pub fn add_target(sh: &Shell, target: &str) -> Result<()> {
     Ok(())
 }
 
-/// Builds the book, including the WebAssembly module of its lessons.
-pub fn book(sh: &Shell) -> Result<()> {
+/// Builds the book, including the WebAssembly module of its lessons. The command reference shows
+/// the help of the `programs` in that directory, or else of a new build.
+pub fn book(sh: &Shell, programs: Option<&Path>) -> Result<()> {
+    generate_reference(sh, programs)?;
     book_pages(sh)?;
     const TARGET: &str = "wasm32-unknown-unknown";
     add_target(sh, TARGET)?;
@@ -144,15 +147,19 @@ pub fn book(sh: &Shell) -> Result<()> {
 }
 
 /// Writes the files that the book's reference pages include. It reuses the build of `cargo test`.
-fn generate_reference(sh: &Shell) -> Result<()> {
+fn generate_reference(sh: &Shell, programs: Option<&Path>) -> Result<()> {
     sh.remove_path("target/generated")?;
     let directory = sh.create_dir("target/generated")?;
     cmd!(sh, "cargo test --locked --quiet --tests book_tables_")
         .env("BOOK_TABLES", &directory)
         .run()?;
-    build_server(sh)?;
+    let built = target(sh).join("debug");
+    if programs.is_none() {
+        // Built alone, the server has exactly the features of a release package.
+        cmd!(sh, "cargo build --locked -p keepright {PACKAGE_FEATURES}").run()?;
+    }
     for name in ["check", "check-server", "keepright"] {
-        let program = target(sh).join("debug").join(name);
+        let program = programs.unwrap_or(&built).join(name);
         let help = cmd!(sh, "python3 docs/command-help.py {program}").read()?;
         sh.write_file(directory.join(format!("{name}.md")), help)?;
     }
@@ -160,8 +167,7 @@ fn generate_reference(sh: &Shell) -> Result<()> {
 }
 
 /// Builds the pages of the book. Fails on a warning or a broken link.
-pub fn book_pages(sh: &Shell) -> Result<()> {
-    generate_reference(sh)?;
+fn book_pages(sh: &Shell) -> Result<()> {
     let mdbook = if exists("mdbook") {
         "mdbook".into()
     } else {

@@ -10,6 +10,7 @@
 //! Without access to GitHub, set `KEEPER_TESTS` (see `tests/system/clients/test_suites.py`).
 
 mod checkers;
+mod clone;
 mod pauses;
 mod suites;
 mod workspace;
@@ -29,19 +30,23 @@ enum Inputs {
     Sources,
     /// The sources and their tests, but not the system tests.
     Workspace,
+    /// The same, and the deployment files, which `cargo test` also reads.
+    Tests,
     /// All files except the documents.
     Code,
     /// The two checkers.
     Checkers,
     /// The server, the harness of the system tests, and these paths.
     Suite(&'static [&'static str]),
-    /// The three programs, all system tests and the benchmarks.
-    Benchmarks,
+    /// The three programs, the harness, the benchmarks, and these paths.
+    Benchmarks(&'static [&'static str]),
     /// The three programs and all files.
     Everything,
 }
 
-use Inputs::{Benchmarks, Checkers, Code, Everything, ServerSources, Sources, Suite, Workspace};
+use Inputs::{
+    Benchmarks, Checkers, Code, Everything, ServerSources, Sources, Suite, Tests, Workspace,
+};
 
 const SERVER: &str = "keepright";
 const CHECKERS: [&str; 2] = ["check", "check-server"];
@@ -64,7 +69,6 @@ const ZOOKEEPER: Inputs = Suite(&[
     "tests/system/zookeeper",
     "crates/server/src/config/tests/as_zookeeper.txt",
     "spec/deviations.toml",
-    "README.md",
 ]);
 const REPLACEMENT: Inputs = Suite(&[
     "tests/system/replacement",
@@ -80,47 +84,40 @@ const PACKAGES: Inputs = Suite(&[
     "docs/src/operators/deployment.md",
 ]);
 
-/// The steps that mostly compute run at low priority, beside those that mostly wait.
+const TIMING: Inputs = Benchmarks(&["tests/system", "tests/versions"]);
+const CONTROL: Inputs = Benchmarks(&["tests/system/clients/rust", "spec/known-failures.toml"]);
+
+/// Four sequences of steps keep two cores busy. Two of them run suites, which often wait. The other
+/// two only compute, and use the remaining time.
+#[rustfmt::skip]
 const STEPS: &[(Inputs, Step)] = &[
     (ServerSources, Step::new("build", build)),
-    (Sources, Step::new("checkers", build_checkers)),
-    (SERVERS, Step::new("servers", suites::servers)),
-    (KILLS, Step::new("kills", suites::kills)),
-    (CLIENTS, Step::new("clients", suites::clients)),
-    (
-        Checkers,
-        Step::new("searches", checkers::searches).starts_with("servers"),
-    ),
-    (APPS, Step::new("applications", suites::applications)),
-    (ZOOKEEPER, Step::new("zookeeper", suites::zookeeper)),
-    (REPLACEMENT, Step::new("replacement", suites::replacement)),
-    (
-        Checkers,
-        Step::new("simulations", checkers::simulations).starts_with("applications"),
-    ),
-    (
-        Workspace,
-        Step::new("corpus", workspace::corpus).starts_with("zookeeper"),
-    ),
-    (PACKAGES, Step::new("packages", suites::packages)),
     (CLUSTER, Step::new("kubernetes", suites::kubernetes)),
     (CLUSTER, Step::new("docker", suites::docker)),
-    (
-        Workspace,
-        Step::new("fuzzing", workspace::fuzzing).starts_with("packages"),
-    ),
-    (
-        Code,
-        Step::new("lints", workspace::lints).starts_with("kubernetes"),
-    ),
-    (
-        Code,
-        Step::new("fresh-clone", workspace::fresh_clone).starts_with("build"),
-    ),
-    (Workspace, Step::new("proof", workspace::proof)),
-    (Everything, Step::new("book", workspace::book)),
-    (Benchmarks, Step::new("timing", pauses::timing)),
-    (Benchmarks, Step::new("control", pauses::control)),
+    (PACKAGES, Step::new("packages", suites::packages)),
+    (REPLACEMENT, Step::new("replacement", suites::replacement)),
+    (SERVERS, Step::new("servers", suites::servers)),
+    (KILLS, Step::new("kills", suites::kills)),
+
+    (Tests, Step::new("first-command", clone::first_command).after(&[])),
+    (Tests, Step::new("tests", clone::tests).after(&["first-command"])),
+    (Sources, Step::new("checkers", build_checkers).after(&["tests", "build"])),
+    (CLIENTS, Step::new("clients", suites::clients).after(&["checkers"])),
+    (APPS, Step::new("applications", suites::applications).after(&["clients"])),
+    (ZOOKEEPER, Step::new("zookeeper", suites::zookeeper).after(&["applications"])),
+
+    (Workspace, Step::new("corpus", workspace::corpus).after(&["build"]).idle()),
+    (Workspace, Step::new("fuzzing", workspace::fuzzing).after(&["corpus"]).idle()),
+    (Code, Step::new("lints", workspace::lints).after(&["fuzzing"]).idle()),
+
+    (Checkers, Step::new("simulations", checkers::simulations).after(&["checkers"]).idle()),
+    (Checkers, Step::new("searches", checkers::searches).after(&["simulations"]).idle()),
+
+    (Workspace, Step::new("proof", workspace::proof).after(&["kills", "checkers"])),
+    (Everything, Step::new("book", workspace::book).after(&["proof"])),
+    // No other suite runs beside the comparison, and nothing at all beside the tests of timing.
+    (CONTROL, Step::new("control", pauses::control).after(&["book", "zookeeper"])),
+    (TIMING, Step::new("timing", pauses::timing).after(&["control", "lints", "searches"])),
 ];
 
 pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
@@ -145,7 +142,7 @@ impl Inputs {
             ":!*.md",
         ];
         const CODE: &[&str] = &[".", ":!docs", ":!findings", ":!*.md"];
-        const SCRIPTS: &[&str] = &[":!benches", ":!deploy", ":!tests/system", ":!xtask"];
+        const SCRIPTS: &[&str] = &[":!benches", ":!tests/system", ":!xtask"];
         const HARNESS: &[&str] = &[
             "deploy",
             "tests/tls",
@@ -156,11 +153,12 @@ impl Inputs {
         match self {
             ServerSources => SERVER_SOURCES.to_vec(),
             Sources => [SERVER_SOURCES, &["models", "spec/*.toml"]].concat(),
-            Workspace => [CODE, SCRIPTS].concat(),
+            Workspace => [CODE, SCRIPTS, &[":!deploy"]].concat(),
+            Tests => [CODE, SCRIPTS].concat(),
             Code => CODE.to_vec(),
             Checkers => vec!["spec/*.toml"],
             Suite(paths) => [HARNESS, paths].concat(),
-            Benchmarks => [HARNESS, &["benches", "tests/system", "tests/versions"]].concat(),
+            Benchmarks(paths) => [HARNESS, &["benches"], paths].concat(),
             Everything => vec!["."],
         }
     }
@@ -171,19 +169,20 @@ impl Inputs {
         match self {
             ServerSources | Sources | Code | Everything => &[],
             Workspace => &[include_str!("workspace.rs")],
+            Tests => &[include_str!("clone.rs")],
             Checkers => &[include_str!("checkers.rs")],
             Suite(_) => &[SUITES],
-            Benchmarks => &[SUITES, include_str!("pauses.rs")],
+            Benchmarks(_) => &[SUITES, include_str!("pauses.rs")],
         }
     }
 
     /// Returns the names of the programs that the step runs.
     fn programs(self) -> Vec<&'static str> {
         match self {
-            ServerSources | Sources | Workspace | Code => vec![],
+            ServerSources | Sources | Workspace | Tests | Code => vec![],
             Checkers => CHECKERS.to_vec(),
             Suite(_) => vec![SERVER],
-            Benchmarks | Everything => [&[SERVER][..], &CHECKERS].concat(),
+            Benchmarks(_) | Everything => [&[SERVER][..], &CHECKERS].concat(),
         }
     }
 
@@ -266,6 +265,7 @@ fn program(sh: &Shell, options: &Options, name: &str) -> Result<PathBuf> {
 /// Builds the packaged server.
 fn build(sh: &Shell, _: &Options) -> Result<()> {
     let directory = sh.create_dir(built_server(sh)?)?;
+    tools::compile_with_huge_pages(sh);
     let packaged = pgo::build(sh, None)?;
     for name in [SERVER, pgo::PROFILE] {
         sh.copy_file(packaged.join(name), &directory)?;
@@ -277,15 +277,13 @@ fn build(sh: &Shell, _: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Collects the checkers that `cargo test` has built in the clone.
 fn build_checkers(sh: &Shell, _: &Options) -> Result<()> {
     let directory = sh.create_dir(built_programs(sh)?)?;
     sh.copy_file(built_server(sh)?.join(SERVER), &directory)?;
-    let checkers = cmd!(sh, "cargo build --locked --bin check --bin check-server");
-    checkers
-        .arg("--features=keepright-check/distributed")
-        .run()?;
+    clone::cargo(sh, ["test", "--no-run"])?;
     for name in CHECKERS {
-        sh.copy_file(tools::target(sh).join("debug").join(name), &directory)?;
+        sh.copy_file(clone::path(sh).join("target/debug").join(name), &directory)?;
     }
     println!("The three programs are in {}.", directory.display());
     Ok(())

@@ -1,4 +1,4 @@
-//! The steps that measure pauses. Nothing else may run beside them.
+//! The steps that measure pauses, which other suites would disturb.
 
 use super::suites::pytest;
 use super::{SERVER, program, record};

@@ -1,21 +1,14 @@
 //! The steps that build the sources or the documents themselves.
 
-use super::program;
 use super::suites::pytest;
+use super::{clone, program};
 use crate::steps::Options;
 use crate::{ci, tools};
 use anyhow::{Result, ensure};
-use std::path::PathBuf;
 use xshell::{Shell, cmd};
 
-/// Runs the two commands of the README without any earlier build.
-pub fn fresh_clone(sh: &Shell, _: &Options) -> Result<()> {
-    sh.remove_path(clone_path(sh))?;
-    cargo_in_clone(sh, "run --bin check")?;
-    cargo_in_clone(sh, "test").map(drop)
-}
-
 pub fn lints(sh: &Shell, _: &Options) -> Result<()> {
+    tools::compile_with_huge_pages(sh);
     sh.cmd(tools::this_program()?).arg("tidy").run()?;
     cmd!(sh, "cargo clippy --locked --all-targets -- -D warnings").run()?;
     // The default members have the features of the tests, which the server lacks.
@@ -27,10 +20,12 @@ pub fn lints(sh: &Shell, _: &Options) -> Result<()> {
 /// Runs everything that reads a document, including the check of the listed failures.
 pub fn book(sh: &Shell, options: &Options) -> Result<()> {
     known_failures(sh)?;
-    cargo_in_clone(sh, "test --test spec")?;
-    cargo_in_clone(sh, "test --tests -- specification documented")?;
-    cargo_in_clone(sh, "xtask book")?;
-    let book = format!("--book={}/target/book", clone_path(sh).display());
+    clone::cargo(sh, "test --test spec".split(' '))?;
+    clone::cargo(sh, "test --tests -- specification documented".split(' '))?;
+    let programs = program(sh, options, "check")?.with_file_name("");
+    let programs = format!("--programs={}", programs.display());
+    clone::cargo(sh, ["xtask", "book", &programs])?;
+    let book = format!("--book={}/target/book", clone::path(sh).display());
     pytest(
         sh,
         options,
@@ -40,18 +35,21 @@ pub fn book(sh: &Shell, options: &Options) -> Result<()> {
 }
 
 pub fn corpus(sh: &Shell, _: &Options) -> Result<()> {
+    tools::compile_with_huge_pages(sh);
     tools::corpus(sh, &[])
 }
 
 pub fn fuzzing(sh: &Shell, _: &Options) -> Result<()> {
+    tools::compile_with_huge_pages(sh);
     let fuzz = cmd!(sh, "tests/fuzz/run.sh");
-    Ok(fuzz.env("SECONDS_EACH", "15").run()?)
+    // With so little time for each target, the build takes longer than the fuzzing.
+    Ok(fuzz.env("SECONDS_EACH", "15").env("OPT_LEVEL", "s").run()?)
 }
 
 /// Runs the proof with both solvers, and the tests that need a solver.
 pub fn proof(sh: &Shell, options: &Options) -> Result<()> {
     tools::install(sh, "debian", "solvers")?;
-    let output = cargo_in_clone(sh, "test --quiet --tests -- --ignored proof_")?;
+    let output = clone::cargo(sh, "test --quiet --tests -- --ignored proof_".split(' '))?;
     ensure!(
         output.lines().any(ci::is_summary),
         "no test matches the filter"
@@ -77,24 +75,4 @@ fn known_failures(sh: &Shell) -> Result<()> {
         .collect();
     ensure!(ids.is_empty(), "known failures remain: {}", ids.join(", "));
     Ok(())
-}
-
-fn clone_path(sh: &Shell) -> PathBuf {
-    tools::target(sh).join("candidate/clone")
-}
-
-/// Runs Cargo in a clone of the current commit, and returns its output. The steps share that clone,
-/// so that the tests are built only once.
-fn cargo_in_clone(sh: &Shell, arguments: &str) -> Result<String> {
-    let clone = clone_path(sh);
-    if !clone.exists() {
-        cmd!(sh, "git clone --quiet . {clone}").run()?;
-    }
-    let _directory = sh.push_dir(clone);
-    cmd!(sh, "git fetch --quiet origin HEAD").run()?;
-    cmd!(sh, "git checkout --quiet --detach FETCH_HEAD").run()?;
-    let cargo = sh.cmd("cargo").env_remove("CARGO_TARGET_DIR");
-    let mut output = String::new();
-    tools::tee(cargo.args(arguments.split(' ')), &mut output)?;
-    Ok(output)
 }
