@@ -91,7 +91,7 @@ def test_apache_suite(server, request, options, classes, environment, spawn, tmp
 
 
 def check_results(server, results, only_classes):
-    """Compare the rows (test, outcome, error) with the expected failures and with the README."""
+    """Compare the rows (test, outcome, error) with the expected failures and with suite/README.md."""
     expected = {
         test: error
         for group in EXPECTED["failure"]
@@ -111,7 +111,8 @@ def check_results(server, results, only_classes):
     assert not problems, "\n".join(sorted(problems))
     if not only_classes:
         count = f"{counts['passed']} of {counts['passed'] + counts['failed']}"
-        assert count in (ROOT / "README.md").read_text(), f"README.md lacks the count {count}"
+        readme = ROOT / "tests/system/zookeeper/suite/README.md"
+        assert count in readme.read_text(), f"{readme} lacks the count {count}"
 
 
 @pytest.fixture(scope="module")
