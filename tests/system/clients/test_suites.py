@@ -76,11 +76,20 @@ def test_kazoo(replace_java, tmp_path, options):
 
 @pytest.mark.settings(*SUITE_SETTINGS)
 def test_aiozk(servers):
+    # One test waits for 990 of its 1,000 events, and then expects all. It now waits for the rest.
+    source = shutil.copytree(packages.site_packages("aiozk") / "aiozk", Path("aiozk"))
+    check = "assert len(out) == num * 2\n"
+    wait = """async with asyncio.timeout(60):
+        while len(out) < num * 2:
+            await asyncio.sleep(0.1)
+    """
+    patch(source / "test/test_watchers.py", {check: wait + check})
+
     def suite(hosts, _):
         # The suite uses `ZK_HOST:ZK_PORT` as the connect string.
         host, port = hosts.rsplit(":", 1)
         command = [packages.python("aiozk") / "python", *PYTEST, "-o", "asyncio_mode=auto"]
-        run(*command, "--pyargs", "aiozk", env={"ZK_HOST": host, "ZK_PORT": port})
+        run(*command, source, env={"ZK_HOST": host, "ZK_PORT": port})
 
     run_suite(servers, suite)
 
