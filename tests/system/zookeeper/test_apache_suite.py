@@ -57,9 +57,23 @@ SERVERS = ["keepright", "control"]
 def test_apache_suite(server, request, options, classes, environment, spawn, tmp_path):
     if server == "keepright":
         environment = environment | {"SERVER_PROGRAM": request.getfixturevalue("keepright")}
+    results = run_classes(server, classes, environment, spawn, tmp_path)
+    # ZooKeeper's own start sometimes misses a test's deadline. Such a failure shows nothing about
+    # keepright, so its class gets a second run. A failure with keepright always counts.
+    if server == "control" and (unlisted := unlisted_failures(server, results)):
+        print(f"ZooKeeper runs the classes of these tests once more: {unlisted}")
+        failed = set(map(class_of, unlisted))
+        again = [name for name in classes if name.split(".")[-1] in failed]
+        results = [row for row in results if class_of(row[0]) not in failed]
+        results += run_classes(server, again, environment, spawn, tmp_path / "again")
+    check_results(server, results, options.suite_filter.split())
+
+
+def run_classes(server, classes, environment, spawn, parent):
+    """Run the test classes, and return a row (test, outcome, error) for each test."""
     runners = {}
     for index in range(min(JVMS, len(classes))):
-        directory = tmp_path / str(index)
+        directory = parent / str(index)
         shutil.copytree(packages.zookeeper_tests() / "resources/data", directory / "data")
         properties = [
             f"-Dzookeeper.{SUPERUSER}",
@@ -85,26 +99,44 @@ def test_apache_suite(server, request, options, classes, environment, spawn, tmp
         *lines, last = (directory / "results.tsv").read_text().splitlines()
         assert last == "end", f"the JVM ended early; see {directory}/tests.log"
         results += [line.split("\t") for line in lines]
-    reported = {test.split(".")[0] for test, _, _ in results}
+    reported = {class_of(test) for test, _, _ in results}
     assert reported == {name.split(".")[-1] for name in classes}, "a class has run no test"
-    check_results(server, results, options.suite_filter.split())
+    return results
+
+
+def class_of(test):
+    return test.split(".")[0]
+
+
+def listed_failures(server):
+    """Return a part of the error of each test that is expected to fail."""
+    groups = [group for group in EXPECTED["failure"] if server in group["servers"]]
+    return {test: error for group in groups for test, error in group["tests"].items()}
+
+
+def unlisted_failures(server, results):
+    """Return the error of each test that has failed in another way than expected."""
+    listed = listed_failures(server)
+    return {
+        test: error
+        for test, outcome, error in results
+        if outcome == "failed" and not (test in listed and listed[test] in error)
+    }
 
 
 def check_results(server, results, only_classes):
-    """Compare the rows (test, outcome, error) with the expected failures and with suite/README.md."""
+    """Compare the results with the expected failures and with suite/README.md."""
     expected = {
-        test: error
-        for group in EXPECTED["failure"]
-        for test, error in group["tests"].items()
-        if server in group["servers"] and (not only_classes or test.split(".")[0] in only_classes)
+        test
+        for test in listed_failures(server)
+        if not only_classes or class_of(test) in only_classes
     }
     varying = {test for it in EXPECTED["failure"] if it.get("varies") for test in it["tests"]}
-    failed = {test: error for test, outcome, error in results if outcome == "failed"}
-    stale = expected.keys() - failed.keys() - (varying & {test for test, _, _ in results})
+    failed = {test for test, outcome, _ in results if outcome == "failed"}
+    stale = expected - failed - (varying & {test for test, _, _ in results})
     problems = [f"{test} is listed, but did not fail" for test in stale]
-    for test, error in failed.items():
-        if test not in expected or expected[test] not in error:
-            problems.append(f"{test} failed with an unlisted error: {error}")
+    for test, error in unlisted_failures(server, results).items():
+        problems.append(f"{test} failed with an unlisted error: {error}")
 
     counts = Counter("failed" if test in expected else outcome for test, outcome, _ in results)
     print(f"{server}: {dict(counts)}")
