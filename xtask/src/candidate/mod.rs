@@ -88,7 +88,7 @@ const TIMING: Inputs = Benchmarks(&["tests/system", "tests/versions"]);
 const CONTROL: Inputs = Benchmarks(&["tests/system/clients/rust", "spec/known-failures.toml"]);
 
 /// Four sequences of steps keep two cores busy. Two of them run suites, which often wait. The other
-/// two only compute, and use the remaining time.
+/// two only compute, and mostly use the remaining time.
 #[rustfmt::skip]
 const STEPS: &[(Inputs, Step)] = &[
     (ServerSources, Step::new("build", build)),
@@ -106,7 +106,8 @@ const STEPS: &[(Inputs, Step)] = &[
     (APPS, Step::new("applications", suites::applications).after(&["clients"])),
     (ZOOKEEPER, Step::new("zookeeper", suites::zookeeper).after(&["applications"])),
 
-    (Workspace, Step::new("corpus", workspace::corpus).after(&["build"]).idle()),
+    // The corpus uses only one core, so it would end last if it had a low priority.
+    (Workspace, Step::new("corpus", workspace::corpus).after(&["build"])),
     (Workspace, Step::new("fuzzing", workspace::fuzzing).after(&["corpus"]).idle()),
     (Code, Step::new("lints", workspace::lints).after(&["fuzzing"]).idle()),
 
