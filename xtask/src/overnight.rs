@@ -42,14 +42,17 @@ const STEPS: &[Step] = &[
     Step::new("overload", |sh, options| {
         pytest(sh, options, "soak/test_elections.py")
     }),
-    Step::new("coverage", coverage),
+    // The soak mostly waits, so the remaining steps run beside it.
+    Step::new("soak", soak).after(&["overload"]),
+    Step::new("coverage", coverage).idle(),
     Step::new("simulations", |sh, options| {
         let seed = tools::seed_of_commit(sh)?;
         check_server(sh, options, &format!("simulate --runs 20000 --seed {seed}"))
-    }),
-    Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
-    Step::new("soak", soak),
-    Step::new("mutation", mutation),
+    })
+    .idle(),
+    Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)).idle(),
+    // A mutant that runs out of time counts as detected, so this step must not be slowed down.
+    Step::new("mutation", mutation).after(&["soak", "fuzzing"]),
 ];
 
 pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
