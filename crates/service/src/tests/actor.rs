@@ -411,3 +411,97 @@ fn forwarded_write_is_retransmitted_unless_the_link_is_congested() {
         assert_eq!(actual, (expected, vec![Timer::Retransmit]));
     }
 }
+
+/// Opens a session with a timeout of 4 s at a follower, at the time 0.
+fn open_session(replica: &Replica, state: &mut Option<State>) -> SessionId {
+    use keepright_zab::{Commit, Entry, Message, Proposal};
+    let epoch = Epoch(1);
+    run(replica, state, Input::Start(Box::default()));
+    follow(replica, state, epoch, &[Zxid::ZERO]);
+    run(replica, state, Input::Clock(Time::default()));
+    let (sent, _) = step(replica, state, Input::Client(1 << 32, connect_input()));
+    let [PeerMsg::Forward(forward)] = &sent[..] else {
+        panic!("{sent:?}");
+    };
+    let Submission { session, cxid, .. } = *forward.writes[0];
+    let body = TxnBody::CreateSession { timeout_ms: 4000 };
+    let txn = Arc::new(crate::payload::new_txn(session, cxid, 0, body));
+    let zxid = Zxid::new(epoch, 1);
+    let propose = Message::Propose(Proposal {
+        epoch,
+        after: Zxid::ZERO,
+        batch: Entry { zxid, txn }.into(),
+        disks: None,
+    });
+    let commit = Message::Commit(Commit {
+        epoch,
+        zxid,
+        counts: true,
+    });
+    let outputs = [propose, commit]
+        .map(|it| run(replica, state, Input::Peer(ServerId(3), PeerMsg::Zab(it))))
+        .concat();
+    assert!(
+        matches!(&outputs[..], [ClientOutput::Connected(_)]),
+        "{outputs:?}"
+    );
+    session
+}
+
+/// Returns whether a follower closes a silent connection whose output waits for a lease, if each
+/// renewal takes `delay_ms`. The output waits either in the runtime or in the replica.
+fn closes_with_delayed_grants(delay_ms: i64, waits_in_runtime: bool) -> bool {
+    use crate::message::RenewalStep::Grant;
+    const FIRST_OUTPUT_MS: i64 = 2000;
+    const RUNTIME_LEASE_MS: i64 = 4000 / 3 + 500;
+    let second = Duration::from_secs(1);
+    let replica = replica_of(3, 100 * second, second);
+    let mut state = None;
+    let session = open_session(&replica, &mut state);
+    let mut touches: Vec<crate::message::Touch> = Vec::new();
+    for now_ms in (FIRST_OUTPUT_MS..12_000).step_by(250) {
+        let mut inputs = vec![Input::Clock(Time {
+            stamp_ms: now_ms,
+            elapsed_ms: now_ms,
+        })];
+        if now_ms == FIRST_OUTPUT_MS && waits_in_runtime {
+            inputs.push(Input::Renew(vec![session]));
+        } else if now_ms == FIRST_OUTPUT_MS {
+            let request = Request::Ping;
+            inputs.push(Input::Client(
+                1 << 32,
+                ClientInput::Request { xid: -2, request },
+            ));
+        }
+        for touch in touches.extract_if(.., |it| it.id.requested_ms + delay_ms <= now_ms) {
+            let grant = PeerMsg::Renewal(touch.id, Grant(touch.sessions));
+            inputs.push(Input::Peer(ServerId(3), grant));
+            if waits_in_runtime && delay_ms > RUNTIME_LEASE_MS {
+                inputs.push(Input::Renew(vec![session]));
+            }
+        }
+        inputs.push(Input::Timeout(Timer::Zab(keepright_zab::Timer::Heartbeat)));
+        inputs.extend((now_ms % 1000 == 0).then_some(Input::Timeout(Timer::Session)));
+        let mut out = Out::new();
+        for input in inputs {
+            input.run(&replica, &mut state, &mut out);
+        }
+        for command in out {
+            match command {
+                Command::Send(_, Msg::Peer(PeerMsg::Touch(touch))) => touches.push(touch),
+                Command::Send(_, Msg::Output(Output::ToClient(ClientOutput::Close))) => {
+                    return true;
+                }
+                _ => {}
+            }
+        }
+    }
+    false
+}
+
+#[test]
+fn connection_is_closed_if_each_lease_ends_before_its_grant_arrives() {
+    let closes = |delay_ms| [false, true].map(|it| closes_with_delayed_grants(delay_ms, it));
+    assert_eq!(closes(1000), [false, false]);
+    assert_eq!(closes(2000), [true, true]);
+}

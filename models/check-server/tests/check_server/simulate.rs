@@ -162,6 +162,15 @@ fn server_that_returns_with_a_later_epoch_may_cause_a_short_election() {
     );
 }
 
+/// The client sends no ping while it waits for a response, and each lease ends before it arrives.
+#[test]
+fn silent_session_ends_although_late_grants_keep_arriving() {
+    assert_passes(
+        "applications/86312665220618/2/NarrowLinks,1271,3,4069,1,947,34503/\
+         NarrowLinks,6152,2,5800,1,33,19612",
+    );
+}
+
 #[test]
 fn replaced_disk_does_not_serve_in_place_of_its_successor() {
     assert_passes(

@@ -85,6 +85,13 @@ impl Step<'_> {
         }
     }
 
+    /// Returns the connection of a session if its lease has ended.
+    pub(super) fn connection_without_lease(&self, session: SessionId) -> Option<Id> {
+        let id = *self.service.connection_of.get(&session)?;
+        let lease = self.leases.by_connection.get(&id)?;
+        (!lease.is_valid(self.config, self.service.now_ms, false)).then_some(id)
+    }
+
     /// Sends or withholds an output.
     pub(crate) fn send_to_client(&mut self, id: Id, output: ClientOutput) {
         if matches!(output, ClientOutput::Close) {

@@ -61,6 +61,8 @@ struct Due {
     since_ms: i64,
     /// A renewal from this time on covers all activity.
     latest_ms: i64,
+    /// Whether the runtime has output that waits for this renewal.
+    holds_output: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -100,13 +102,15 @@ impl Renewals {
         self.queued.extend(sessions);
     }
 
-    fn add_due(&mut self, session: SessionId, now_ms: i64) {
+    fn add_due(&mut self, session: SessionId, now_ms: i64) -> &mut Due {
         let new = Due {
             since_ms: now_ms,
             latest_ms: now_ms,
+            holds_output: false,
         };
         let due = self.due.entry(session).or_insert(new);
         due.latest_ms = due.latest_ms.max(now_ms);
+        due
     }
 }
 
@@ -129,8 +133,15 @@ pub(crate) fn touches(config: &Config, now_ms: i64, sessions: &[SessionId]) -> V
 impl Step<'_> {
     /// Renews sessions for which the runtime has output, but whose leases have ended.
     pub(crate) fn on_ended_leases(&mut self, sessions: Vec<SessionId>) {
-        sessions.iter().for_each(|it| self.renewals.forget(*it));
-        self.renew(sessions);
+        let now_ms = self.service.now_ms;
+        for &session in &sessions {
+            let due = self.renewals.add_due(session, now_ms);
+            // If the output is already waiting, the runtime has only received an ended lease.
+            if !std::mem::replace(&mut due.holds_output, true) {
+                due.since_ms = now_ms;
+            }
+        }
+        self.send_touches(&sessions);
     }
 
     /// Requests a renewal without waiting for the next session tick.
@@ -230,6 +241,8 @@ impl Step<'_> {
         let lease_start_ms = connection.and_then(|id| self.leases.start_ms(id));
         // A client that pings late needs time for its renewal too.
         let is_at_risk = waited > third && lease_start_ms.is_none_or(|it| elapsed(it) > 2 * third);
+        // Grants that arrive too late keep the session open, but the client receives nothing.
+        let is_at_risk = is_at_risk || waited > 2 * third;
         let is_overdue = is_at_risk || waited >= config.max_hold;
         if !is_overdue {
             return false;
@@ -353,12 +366,18 @@ impl Step<'_> {
         {
             review.active.remove(&session);
         }
+        self.extend_lease(session, requested_ms);
+        let blocked = self.connection_without_lease(session);
+        let has_withheld_response = blocked.is_some_and(|id| self.leases.has_withheld_response(id));
         match self.renewals.due.get_mut(&session) {
+            // The lease has ended on its way, so the output still waits and causes another renewal.
+            // If each such grant ended the wait, a slow link would keep a dead client's session open.
+            Some(due) if has_withheld_response || blocked.is_some() && due.holds_output => {}
             Some(due) if requested_ms < due.latest_ms => {
                 due.since_ms = due.since_ms.max(requested_ms);
+                due.holds_output = false;
             }
             Some(_) | None => self.renewals.forget(session),
         }
-        self.extend_lease(session, requested_ms);
     }
 }
