@@ -345,3 +345,34 @@ fn observer_forces_a_later_epoch_only_if_it_considers_itself_a_voter() {
     assert_eq!(proposed(false), Some(Epoch(1)));
     assert_eq!(proposed(true), Some(Epoch(6)));
 }
+
+/// Only the status shows whether the learner's epoch belongs to another ensemble.
+#[test]
+fn leader_steps_down_for_a_later_epoch_only_if_it_has_the_learners_status() {
+    let keeps_leading = |has_status| {
+        let mut server = TestServer::new();
+        server.step().lead();
+        if has_status {
+            let status = server.zab.status(ServerId(3), &TestServer::new().state);
+            let statuses = &mut server.state.to_mut().election.statuses;
+            statuses.insert(ServerId(3), status.into());
+        }
+        let mut step = server.step();
+        step.as_leader().unwrap().leader_mut().stage = Stage::Broadcast(crate::state::Broadcast {
+            epoch: Epoch(1),
+            initial: Zxid::ZERO,
+            acked: VecMap::new(),
+            progress: VecMap::new(),
+            recovering: VecMap::new(),
+            incarnations: VecMap::new(),
+            unconfirmed: Default::default(),
+            established: true,
+            disks_changed_after: None,
+        });
+        let leader = step.as_leader().unwrap();
+        let _ = leader.on_follower_info(ServerId(3), FollowerInfo::new(Epoch(5)));
+        server.state.is_leading()
+    };
+    assert!(keeps_leading(false));
+    assert!(!keeps_leading(true));
+}
