@@ -294,7 +294,7 @@ def main():
     parser.add_argument(
         "--seconds",
         type=int,
-        default=20,
+        default=40,
         help="simulate each bug with a promise for at most this CPU time",
     )
     parser.add_argument(
