@@ -370,7 +370,7 @@ impl Step<'_> {
         let blocked = self.connection_without_lease(session);
         let has_withheld_response = blocked.is_some_and(|id| self.leases.has_withheld_response(id));
         match self.renewals.due.get_mut(&session) {
-            // The lease has ended on its way, so the output still waits and causes another renewal.
+            // The lease has already ended, so the output still waits and causes another renewal.
             // If each such grant ended the wait, a slow link would keep a dead client's session open.
             Some(due) if has_withheld_response || blocked.is_some() && due.holds_output => {}
             Some(due) if requested_ms < due.latest_ms => {
