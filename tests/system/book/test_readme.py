@@ -1,4 +1,4 @@
-"""Compares the figures in the README with their sources."""
+"""Compares the test results in the README with their source."""
 
 import re
 
