@@ -1,8 +1,9 @@
 //! Fixtures for the unit tests of this crate.
 
+use crate::{Broadcast, Fitness, PeerRole, StateSummary, Status, StepOutcome};
 use crate::{Change, Config, EpochRecord, History, Message, Msg, Out, Payload, State, Step, Zab};
-use crate::{Fitness, PeerRole, StateSummary, Status, StepOutcome};
 use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::small::VecMap;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
@@ -118,6 +119,21 @@ pub fn history(numbers: &[u8]) -> History<Numbers> {
         history.append(at(counter), *number);
     }
     history
+}
+
+/// Returns the stage of a leader that has established epoch 1 with an empty history.
+pub fn broadcast() -> Broadcast {
+    Broadcast {
+        epoch: Epoch(1),
+        initial: Zxid::ZERO,
+        acked: VecMap::new(),
+        progress: VecMap::new(),
+        recovering: VecMap::new(),
+        incarnations: VecMap::new(),
+        unconfirmed: Default::default(),
+        established: true,
+        disks_changed_after: None,
+    }
 }
 
 /// Returns the record of an epoch that server 1 started after the zxid `after`.

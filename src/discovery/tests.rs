@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{
-    ACTIVATE, Numbers, PROPOSE_9, PROPOSE_123, TestServer, at, history, record, set,
+    ACTIVATE, Numbers, PROPOSE_9, PROPOSE_123, TestServer, at, broadcast, history, record, set,
 };
 use crate::{DiskState, DurableMark, EpochRecord, Role, Snapshot, SyncStep};
 use keepright_types::EpochId;
@@ -358,17 +358,7 @@ fn leader_steps_down_for_a_later_epoch_only_if_it_has_the_learners_status() {
             statuses.insert(ServerId(3), status.into());
         }
         let mut step = server.step();
-        step.as_leader().unwrap().leader_mut().stage = Stage::Broadcast(crate::state::Broadcast {
-            epoch: Epoch(1),
-            initial: Zxid::ZERO,
-            acked: VecMap::new(),
-            progress: VecMap::new(),
-            recovering: VecMap::new(),
-            incarnations: VecMap::new(),
-            unconfirmed: Default::default(),
-            established: true,
-            disks_changed_after: None,
-        });
+        step.as_leader().unwrap().leader_mut().stage = Stage::Broadcast(broadcast());
         let leader = step.as_leader().unwrap();
         let _ = leader.on_follower_info(ServerId(3), FollowerInfo::new(Epoch(5)));
         server.state.is_leading()

@@ -2,11 +2,10 @@
 
 use super::*;
 use crate::testing::{
-    ACTIVATE, LEADING, LOOKING, PROPOSE_123, TestServer, at, history, record, set,
+    ACTIVATE, LEADING, LOOKING, PROPOSE_123, TestServer, at, broadcast, history, record, set,
 };
 use crate::{Broadcast, EpochRecord, Msg};
 use keepright_types::quorum::Membership;
-use keepright_types::small::VecMap;
 use std::assert_matches;
 
 const DIVERGENCE: Divergence = Divergence {
@@ -249,15 +248,8 @@ fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
         step.lead();
         step.as_leader().unwrap().leader_mut().active = set(followers);
         step.as_leader().unwrap().leader_mut().stage = Stage::Broadcast(Broadcast {
-            epoch: Epoch(1),
-            initial: Zxid::ZERO,
-            acked: VecMap::new(),
-            progress: VecMap::new(),
-            recovering: VecMap::new(),
-            incarnations: VecMap::new(),
-            unconfirmed: Default::default(),
             established,
-            disks_changed_after: None,
+            ..broadcast()
         });
         exclude(&mut server, peer)
     };

@@ -1,7 +1,7 @@
 //! Tests of the recovery of voters that have lost their disks.
 
 use super::*;
-use crate::testing::{Numbers, TestServer, at, history, record, set};
+use crate::testing::{Numbers, TestServer, at, broadcast, history, record, set};
 use crate::{Ack, Broadcast, DurableMark, EpochRecord, Leader, Role, StateSummary, StepOutcome};
 use crate::{Config, History, Lineage, Stage};
 use keepright_types::quorum::Membership;
@@ -65,15 +65,8 @@ fn leader_in(stage: Stage<Numbers>) -> TestServer {
 /// Returns an established leader with one transaction and one recovering voter.
 fn established(voter: u64, caught_up_at: Zxid) -> TestServer {
     let mut server = leader_in(Stage::Broadcast(Broadcast {
-        epoch: Epoch(1),
-        initial: Zxid::ZERO,
-        acked: VecMap::new(),
-        progress: VecMap::new(),
         recovering: VecMap::from([(ServerId(voter), caught_up_at)]),
-        incarnations: VecMap::new(),
-        unconfirmed: Default::default(),
-        established: true,
-        disks_changed_after: None,
+        ..broadcast()
     }));
     let storage = &mut server.state.to_mut().storage;
     storage.accepted_epoch = Epoch(1);
