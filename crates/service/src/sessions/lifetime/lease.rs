@@ -138,7 +138,7 @@ impl Step<'_> {
         let connection = self.service.connections.get(&id);
         let is_silent = connection.is_some_and(Connection::is_idle)
             && !self.is_active(lease.session)
-            && !self.leases.has_withheld_response(id);
+            && !self.leases.awaits_renewal(id);
         // After a pause of this server, the ping may be waiting in the socket.
         let has_missed_ping = lease.is_ping_overdue(config, self.leases.polled_ms());
         let close_ms = lease.close_ms();

@@ -383,11 +383,11 @@ impl Step<'_> {
         }
         self.extend_lease(session, requested_ms);
         let blocked = self.connection_without_lease(session);
-        let has_withheld_response = blocked.is_some_and(|id| self.leases.has_withheld_response(id));
+        let awaits_renewal = blocked.is_some_and(|id| self.leases.awaits_renewal(id));
         match self.renewals.due.get_mut(&session) {
             // The lease has already ended, so the output still waits and causes another renewal.
             // If each such grant ended the wait, a slow link would keep a dead client's session open.
-            Some(due) if has_withheld_response || blocked.is_some() && due.holds_output => {}
+            Some(due) if awaits_renewal || blocked.is_some() && due.holds_output => {}
             Some(due) if requested_ms < due.latest_ms => {
                 due.since_ms = due.since_ms.max(requested_ms);
                 due.holds_output = false;

@@ -141,7 +141,8 @@ impl Leases {
         inactive.map(|(id, _)| *id).collect()
     }
 
-    pub(super) fn has_withheld_response(&self, id: Id) -> bool {
+    /// Returns whether the output of a connection is withheld, and its client has been active.
+    pub(super) fn awaits_renewal(&self, id: Id) -> bool {
         self.withheld.get(&id).is_some_and(|it| it.active.is_some())
     }
 
