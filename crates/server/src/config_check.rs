@@ -63,28 +63,30 @@ pub fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
-/// Reads the data of a server, and returns its [`capacity_warnings`]. `keepright fsck` reports
-/// unreadable data, so this does not.
+/// Reads the data of a server as a start does. Returns its [`capacity_warnings`], and a warning if
+/// the server would need a repair.
 ///
 /// # Errors
-/// Fails if the configuration does not suit the data.
+/// Returns the error that would prevent the start.
 pub fn data_warnings(config: &Config) -> Result<Vec<String>, crate::RunError> {
     let layout = Layout::from(config);
     if layout.is_too_large_beside_server() {
+        layout.check_directories()?;
         let warning = "the data was not checked, because its tree does not fit in the memory \
                        beside the running server";
         return Ok(vec![warning.to_owned()]);
     }
     let digests = config.service.digests;
-    let Ok(trial) = inspect::trial_recovery(&layout, &ZooKeeperCodec { digests }) else {
-        return Ok(Vec::new());
-    };
+    let codec = ZooKeeperCodec { digests };
+    let trial = inspect::trial_recovery(&layout, &codec, crate::on_corruption(config))?;
     crate::check_data(config, &trial.storage)?;
-    Ok(capacity_warnings(
-        &layout,
-        Some(config),
-        trial.tree.logical_size(),
-    ))
+    let mut warnings = capacity_warnings(&layout, Some(config), trial.tree.logical_size());
+    if trial.storage.corruption.is_some() {
+        let warning = "transactions are missing, so the server would serve only after it has \
+                       fetched them from its peers; `keepright fsck` shows the cause";
+        warnings.push(warning.to_owned());
+    }
+    Ok(warnings)
 }
 
 /// Returns a warning for each resource whose capacity a tree of `logical_size` bytes nearly fills or

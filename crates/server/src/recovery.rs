@@ -66,24 +66,15 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let digests = config.service.digests;
     let begin = Instant::now();
     let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
-    if let Some(storage) = dir.storage() {
-        let id = check_data(config, storage)?;
-        if id != config.my_id {
-            tracing::warn!(
-                %id,
-                hint = "to change the id, run `keepright restore --config zoo.cfg`",
-                "standalone server keeps the id that its data records"
-            );
-            config.set_id(id);
-        }
-    } else if dir.history().last_zxid() == Zxid::ZERO {
-        let empty = Storage {
-            disk_state: keepright_zab::DiskState::New,
-            ..Storage::default()
-        };
-        check_data(config, &empty)?;
+    let id = check_data(config, dir.storage())?;
+    if id != config.my_id {
+        tracing::warn!(
+            %id,
+            hint = "to change the id, run `keepright restore --config zoo.cfg`",
+            "standalone server keeps the id that its data records"
+        );
+        config.set_id(id);
     }
-    crate::version::check(config, dir.history())?;
     Ok(Examined {
         history: dir.history().clone(),
         files: MemberFiles::open(config, file, dir.history()),
@@ -94,9 +85,11 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
 /// Checks that a server with this configuration may start from `storage`, and returns its id.
 ///
 /// # Errors
-/// Fails if the start could lose data or split an ensemble.
+/// Fails if the start could lose data or split an ensemble, or if this program does not support the
+/// ensemble version.
 pub fn check_data(config: &Config, storage: &Storage<TreePayload>) -> Result<ServerId, RunError> {
     let history = &storage.history;
+    crate::version::check(config, history)?;
     let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
     // A log can be corrupt or lost, and the repair then fetches its transactions.
     let is_complete = storage.corruption.is_none();

@@ -15,8 +15,8 @@ use std::time::Duration;
 pub const HELP: &str = "\
 The command reads the configuration file, myid, and the keys and certificates that the file refers
 to. It also tests whether it can write to the data directories, so run it as the server's user. It
-reads the data, and warns if the memory or the disk is too small for it. It opens no ports. To check
-each file of the data directory, use `keepright fsck`.
+reads the data as a start does, and warns if the memory or the disk is too small for it. It opens no
+ports. To check each file of the data directory, use `keepright fsck`.
 
 Exit codes:
   0  a server would start, possibly with warnings

@@ -187,6 +187,55 @@ fn no_tool_and_no_start_uses_only_half_of_the_data() {
 }
 
 #[test]
+fn config_check_predicts_whether_a_server_starts() {
+    // Each mistake is a line for the configuration, and the paths that disappear.
+    let mistakes: [(&str, &[&str]); 10] = [
+        ("", &[]),
+        ("dataLogDir=DIR/new", &[]),
+        ("dataLogDir=DIR", &[]),
+        ("dataDir=DIR/new", &[]),
+        ("", &["version-2"]),
+        ("", &["LOGS/version-2"]),
+        ("", &["LOGS/version-2/log.100000001"]),
+        ("", &["version-2/keepright.meta", "LOGS/version-2"]),
+        ("", &["version-2", "LOGS/version-2"]),
+        ("db.autocreate=false", &["version-2", "LOGS/version-2"]),
+    ];
+    let members = String::from_iter((1..=3).map(member_line));
+    let kinds = [(".", ""), ("logs", ""), (".", &members), ("logs", &members)];
+    let mut verdicts = std::collections::BTreeSet::new();
+    for (logs, members) in kinds {
+        for (line, lost) in mistakes {
+            let dir = member_dir(1);
+            let root = dir.path().to_owned();
+            let log_dir = PathBuf::from_iter(root.join(logs).components());
+            let mut server = Server::start_in(dir, &format!("dataLogDir={}\n", log_dir.display()));
+            assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+            server.kill();
+            for (index, path) in lost.iter().enumerate() {
+                let path = root.join(path.replace("LOGS", logs));
+                let moved = fs::rename(path, root.join(format!("lost-{index}")));
+                assert!(moved.is_ok() || index > 0, "{lost:?}");
+            }
+            let config = root.join("zoo.cfg");
+            let line = line.replace("DIR", root.to_str().unwrap());
+            let text = fs::read_to_string(&config).unwrap();
+            fs::write(&config, format!("{text}myid=1\n{members}{line}\n")).unwrap();
+
+            let (_, report, code) = run(&["config", "check", config.to_str().unwrap()], "");
+            server.respawn();
+            eventually("the server responds or exits", || {
+                server.try_word("quor").is_ok_and(|it| !it.is_empty()) || !server.is_running()
+            });
+            let expected = if server.is_running() { 0 } else { 2 };
+            assert_eq!(code, expected, "{logs} {members} {line} {lost:?}: {report}");
+            verdicts.insert((members, code));
+        }
+    }
+    assert_eq!(verdicts.len(), 4, "{verdicts:?}");
+}
+
+#[test]
 fn a_start_that_cannot_bind_a_port_changes_nothing() {
     let server = stopped();
     let dir = server.dir.path();

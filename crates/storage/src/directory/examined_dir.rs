@@ -14,8 +14,7 @@ use crate::disk::files;
 use crate::error::StorageError;
 use crate::log::format::Codec;
 use crate::recovery::{OnCorruption, Recovered, examine};
-use crate::snapshots;
-use keepright_zab::{History, Payload, Storage};
+use keepright_zab::{DiskState, History, Payload, Storage};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -26,7 +25,7 @@ pub struct ExaminedDir<P: Payload, C> {
     codec: C,
     /// The files before they were read.
     listing: Listing,
-    history: History<P>,
+    storage: Storage<P>,
     /// The content, unless recovery must first create a directory.
     content: Option<Recovered<P>>,
 }
@@ -41,38 +40,29 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// Fails if another process uses them, or if their files contradict each other.
     pub fn read(layout: Layout, codec: C) -> Result<Self, StorageError> {
         layout.ensure_unused()?;
-        layout.ensure_no_restore()?;
         let listing = list(&layout);
-        let mut content = None;
-        let history = if !layout.snapshots().is_dir() {
-            History::default()
-        } else if !layout.logs().is_dir() {
-            crate::metadata::read(&layout)?; // Fails for a newer format.
-            let newest = snapshots::read_newest(&layout, &codec)?;
-            History::from_snapshot(newest.readable.unwrap_or_default().1)
-        } else {
-            pairing::examine(&layout)?;
-            let found = content.insert(examine(&layout, &codec)?);
-            found.storage.history.clone()
-        };
+        let found = examine_for_start(&layout, &codec)?;
+        let is_created = layout.dirs().iter().all(|dir| files::is_dir(dir));
         Ok(Self {
+            storage: found
+                .as_ref()
+                .map_or_else(new_storage, |it| it.storage.clone()),
+            content: found.filter(|_| is_created),
             layout,
             codec,
             listing,
-            history,
-            content,
         })
     }
 
     /// Returns the stored history up to its first gap. It may not be durable until the directory is
     /// open.
     pub fn history(&self) -> &History<P> {
-        &self.history
+        &self.storage.history
     }
 
-    /// Returns the stored state, unless a directory does not exist yet.
-    pub fn storage(&self) -> Option<&Storage<P>> {
-        Some(&self.content.as_ref()?.storage)
+    /// Returns the stored state.
+    pub fn storage(&self) -> &Storage<P> {
+        &self.storage
     }
 
     /// Creates the directories if necessary, locks them, and prepares them for new writes.
@@ -88,7 +78,7 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// # Errors
     /// Fails like [`Self::open`].
     pub fn open_with(self, on_corruption: OnCorruption) -> Result<DataDir<P, C>, StorageError> {
-        drop(self.history);
+        drop(self.storage);
         self.layout.ensure_unused()?;
         // A server may have written and stopped in the meantime. The repairs would undo its writes.
         if list(&self.layout) != self.listing {
@@ -102,6 +92,44 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
             self.content,
             on_corruption,
         )
+    }
+}
+
+impl Layout {
+    /// Performs the checks of a start that read no log and no snapshot. The directories need not
+    /// exist.
+    ///
+    /// # Errors
+    /// Fails if a restore was interrupted, or if the directories do not belong together.
+    pub fn check_directories(&self) -> Result<(), StorageError> {
+        self.ensure_no_restore()?;
+        pairing::examine(self)
+    }
+}
+
+/// Returns what recovery will find after a start has created the missing directories, or `None` if
+/// both are missing.
+pub(crate) fn examine_for_start<P: Payload, C: Codec<P>>(
+    layout: &Layout,
+    codec: &C,
+) -> Result<Option<Recovered<P>>, StorageError> {
+    layout.check_directories()?;
+    // Neither directory has files of the other, so each can stand in for the other while it is empty.
+    let mut existing = layout.clone();
+    match [layout.snapshots(), layout.logs()].map(|dir| files::is_dir(&dir)) {
+        [true, true] => {}
+        [true, false] => existing.log_dir.clone_from(&layout.data_dir),
+        [false, true] => existing.data_dir.clone_from(&layout.log_dir),
+        [false, false] => return Ok(None),
+    }
+    examine(&existing, codec).map(Some)
+}
+
+/// Returns the state of a server that has no directories yet.
+pub(crate) fn new_storage<P: Payload>() -> Storage<P> {
+    Storage {
+        disk_state: DiskState::New,
+        ..Storage::default()
     }
 }
 
@@ -120,6 +148,7 @@ mod tests {
     use super::*;
     use crate::directory::layout::file_name;
     use crate::metadata::tests::commit_replacement;
+    use crate::snapshots;
     use crate::tests::{Op, Plain, Script, all, layout, open, scratch, snapshot_at, write};
 
     #[test]

@@ -21,7 +21,7 @@ use crate::metadata::CopyState::{Corrupt, Missing, Valid};
 use crate::metadata::epochs::EpochFiles;
 use std::path::Path;
 
-/// Checks whether the two directories belong together, without changing them.
+/// Checks whether the two directories belong together, without changing them. They need not exist.
 pub(crate) fn examine(layout: &Layout) -> Result<(), StorageError> {
     let data = layout.snapshots();
     let logs = layout.logs();
@@ -30,7 +30,7 @@ pub(crate) fn examine(layout: &Layout) -> Result<(), StorageError> {
     if is_split {
         check_misplaced_files(layout)?;
     }
-    let has_logs = !layout.list_logs()?.is_empty();
+    let has_logs = contains(&logs, "log.")?;
     let data_name = data.display();
     let logs_name = logs.display();
     let last_known = |path: &str| {
@@ -107,12 +107,17 @@ pub(crate) fn ensure_logs_included(layout: &Layout) -> Result<(), StorageError> 
     Err(mismatch_error(layout, problem, hint))
 }
 
+/// Returns whether `dir` exists, and has a file whose name is `prefix` followed by a zxid.
+fn contains(dir: &Path, prefix: &str) -> Result<bool, StorageError> {
+    Ok(files::is_dir(dir) && !list(dir, prefix)?.is_empty())
+}
+
 /// Fails if there are snapshots in the log directory or logs in the snapshot directory.
 fn check_misplaced_files(layout: &Layout) -> Result<(), StorageError> {
     let data = layout.snapshots();
     let logs = layout.logs();
-    let among_logs = !list(&logs, "snapshot.")?.is_empty();
-    let among_snapshots = !list(&data, "log.")?.is_empty();
+    let among_logs = contains(&logs, "snapshot.")?;
+    let among_snapshots = contains(&data, "log.")?;
     let (problem, hint) = match (among_logs, among_snapshots) {
         (false, false) => return Ok(()),
         (true, true) => (

@@ -9,6 +9,7 @@ pub mod dump;
 pub(crate) mod zookeeper_verdict;
 
 use crate::backup::completeness::{Outline, outline};
+use crate::directory::examined_dir::{examine_for_start, new_storage};
 use crate::directory::layout::{Layout, is_locked};
 use crate::directory::pairing;
 use crate::disk::space::Usage;
@@ -17,7 +18,7 @@ use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::log::replacement::pending_replacement;
 use crate::metadata::epochs::EpochFile;
 use crate::metadata::{self, Copies, CopyState};
-use crate::recovery::{Recovered, examine_complete, temporary_files};
+use crate::recovery::{OnCorruption, Recovered, examine_complete, temporary_files};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use keepright_data::znode::{Tree, acl};
@@ -147,22 +148,34 @@ fn above_version(dir: &Path) -> PathBuf {
 /// during an attempt.
 const MAX_ATTEMPTS_IN_USE: usize = 5;
 
-/// Reads a directory as a starting server does, while another server may be writing to it.
+/// Reads a directory as a starting server does, while another server may be writing to it. The
+/// directory need not exist.
 ///
 /// # Errors
 /// Returns the error that would prevent the start.
-pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, StorageError> {
-    let attempt = || {
-        layout.ensure_no_restore()?;
-        pairing::examine(layout)?;
-        let found = examine_complete::<TreePayload, _>(layout, codec)?;
+pub fn trial_recovery(
+    layout: &Layout,
+    codec: &ZooKeeperCodec,
+    on_corruption: OnCorruption,
+) -> Result<Trial, StorageError> {
+    let attempt = |on_corruption| -> Result<_, StorageError> {
+        let Some(found) = examine_for_start::<TreePayload, _>(layout, codec)? else {
+            return Ok(Trial {
+                tree: Tree::default(),
+                warnings: Vec::new(),
+                storage: new_storage(),
+            });
+        };
+        found.check(layout, on_corruption)?;
         Ok(Trial {
             tree: final_tree(&found),
             warnings: found.warnings,
             storage: found.storage,
         })
     };
-    (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+    // The changes of a running server can look like corruption, so only the last attempt accepts it.
+    let complete = (1..MAX_ATTEMPTS_IN_USE).find_map(|_| attempt(OnCorruption::Fail).ok());
+    complete.map_or_else(|| attempt(on_corruption), Ok)
 }
 
 fn final_tree(found: &Recovered<TreePayload>) -> Tree {

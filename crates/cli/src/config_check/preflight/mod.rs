@@ -16,7 +16,8 @@ use keepright_server::config::{Config, Credentials};
 use keepright_server::config_check;
 use keepright_server::peer::identity::Identity;
 use keepright_service::tenants::LIMITS_PATH;
-use keepright_storage::{Layout, ZooKeeperCodec, ZooKeeperProcess};
+use keepright_storage::inspect::trial_recovery;
+use keepright_storage::{Layout, OnCorruption, ZooKeeperCodec, ZooKeeperProcess};
 use keepright_types::ServerId;
 use std::path::Path;
 use std::process::ExitCode;
@@ -142,7 +143,10 @@ fn recovery(config: &Config) -> Vec<Finding> {
     };
     let digests = config.service.digests;
     let layout = Layout::from(config);
-    match keepright_storage::inspect::trial_recovery(&layout, &ZooKeeperCodec { digests }) {
+    // A new server would start, but a server that replaces ZooKeeper must find its data.
+    let trial = Layout::existing(&layout.data_dir, Some(&layout.log_dir))
+        .and_then(|_| trial_recovery(&layout, &ZooKeeperCodec { digests }, OnCorruption::Fail));
+    match trial {
         Ok(trial) => {
             if let Err(error) = keepright_server::check_data(config, &trial.storage) {
                 return vec![(Outcome::Failed, error.to_string())];

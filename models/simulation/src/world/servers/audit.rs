@@ -8,11 +8,11 @@ use crate::witness::Witness;
 use crate::world::{Event, ProcessEvent, World};
 use keepright_data::znode::{Lifetime, Node, Tree};
 use keepright_engine::explore::display::svg::Mark;
-use keepright_storage::Layout;
 use keepright_storage::archive::{Cursor, Depth, Past, PastError, Point, receive_subtree};
 use keepright_storage::backup::{RestorePoint, backup, backup_to_stream, restore};
 use keepright_storage::inspect::{FileState, fsck, trial_recovery};
 use keepright_storage::testing::{Plan, oldest};
+use keepright_storage::{Layout, OnCorruption};
 use keepright_types::Zxid;
 use std::error::Error;
 use std::fs::File;
@@ -224,7 +224,7 @@ impl World<'_> {
         let target = Layout::new(&folder.data_dir(), &folder.data_dir());
         let restored = restore(&mut &archive[..], "archive".as_ref(), &target, point);
         restored.map_err(|it| format!("cannot be restored to {zxid}: {it}"))?;
-        let found = trial_recovery(&target, &Default::default());
+        let found = trial_recovery(&target, &Default::default(), OnCorruption::Fail);
         let found = found.map_err(|it| format!("is unreadable: {it}"))?.tree;
         let persistent = |tree| {
             let kept = of_clients(tree).filter(|(_, it)| !it.is_ephemeral());
