@@ -49,7 +49,8 @@ fn a_counter_from_a_snapshot_raises_an_alarm_until_its_znode_is_deleted() {
     let file = fs::File::create(dir.path().join("version-2/snapshot.10")).unwrap();
     jute::write_snapshot(&builder.finish().unwrap(), false, file).unwrap();
 
-    let (mut server, page) = start(dir, "");
+    // The reports do not depend on `quor`.
+    let (mut server, page) = start(dir, "4lw.commands.whitelist=mntr\n");
     expect(&mut server, page, "counter", true);
     server.wait_for_log("znode=\"/queue\"");
     let delete = Request::Delete {

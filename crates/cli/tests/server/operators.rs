@@ -62,6 +62,47 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
 }
 
 #[test]
+fn status_misses_no_member_if_the_list_is_unreadable() {
+    for commands in ["srvr", "srvr,quor"] {
+        let mut ensemble = Ensemble::start_with_client_ports_and(&format!(
+            "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n\
+             4lw.commands.whitelist={commands}\n"
+        ));
+        let hosts = [1, 2, 3].map(|id| format!("127.0.0.1:{}", ensemble.server(id).port));
+        let status = |hosts: &[String]| run(&["status", &hosts.join(",")], "");
+        eventually("all servers are healthy", || status(&hosts).2 == 0);
+        for host in hosts.chunks(1) {
+            let (text, _, code) = status(host);
+            assert!(code == 1 && text.contains("name all servers"), "{text}");
+        }
+        ensemble.server(3).kill();
+        eventually("the other servers report the failure", || {
+            let (text, _, code) = status(&hosts[..2]);
+            code == 1 && text.contains("is the leader; server 3: unknown")
+        });
+    }
+}
+
+#[test]
+fn status_counts_no_server_twice() {
+    for commands in ["*", "srvr"] {
+        let more =
+            format!("reconfigEnabled=true\nskipACL=yes\n4lw.commands.whitelist={commands}\n");
+        let mut ensemble = Ensemble::start_with_client_ports_and(&more);
+        ensemble.all_serve();
+        let [one, two] = [1, 2].map(|id| format!("127.0.0.1:{}", ensemble.server(id).port));
+        let (others, _) = ensemble.lines.rsplit_once(';').unwrap();
+        let mistyped = format!("{};{two}", others.replace('\n', ","));
+        eventually("the reconfiguration", || {
+            run(&["shell", &one, "reconfig", "-members", &mistyped], "").2 == 0
+        });
+        let (text, _, code) = run(&["status", &one], "");
+        let note = "server 3: server 2 also has its client address";
+        assert!(code == 1 && text.contains(note), "{text}");
+    }
+}
+
+#[test]
 fn status_claims_nothing_about_the_leader_at_a_wrong_port() {
     let admin = free_port();
     let _server = Server::start(&format!("admin.serverPort={admin}\n"));

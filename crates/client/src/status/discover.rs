@@ -1,6 +1,6 @@
 //! Finds all members of an ensemble, starting from the addresses that the user gave.
 
-use super::parse::{Member, parse_members, parse_server_id};
+use super::parse::{Member, Origin, parse_members, parse_server_id};
 use super::query::{QueryOptions, four_letter_command, measure_lag, query, query_all};
 use super::report::{EnsembleStatus, Role, ServerStatus, leader};
 use crate::Session;
@@ -146,7 +146,7 @@ impl Seed {
             for (member, mut secure) in members.iter_mut().zip(listed) {
                 // If the line has no TLS port, assume the seed's port on the host for plaintext
                 // clients.
-                if secure.is_guessed {
+                if secure.origin == Origin::Guessed {
                     secure.address.host.clone_from(&member.address.host);
                 }
                 *member = secure;
@@ -180,7 +180,7 @@ async fn query_members(
             first_seeds.insert(member.id, seed);
             // Prefer the address that the user gave over the one in the configuration.
             member.address = seed.address.clone();
-            member.is_guessed = false;
+            member.origin = Origin::Named;
         }
     }
     let mut servers = query_all(members, options).await;
@@ -201,8 +201,31 @@ async fn query_members(
         if has_list && id.is_some() {
             server.mark_as_non_member();
         }
-        servers.push(ServerStatus { id: *id, ..server });
+        server.id = id.or(server.id);
+        servers.push(server);
+    }
+    if !has_list {
+        report_omitted_members(&mut servers);
     }
     measure_lag(&mut servers, options).await;
     servers
+}
+
+/// Reports the members that the user has evidently not named, if no server has revealed its list.
+fn report_omitted_members(servers: &mut Vec<ServerStatus>) {
+    const HINT: &str = "name all servers, or add conf to 4lw.commands.whitelist";
+    let peers = servers.iter().flat_map(|it| &it.links).map(|it| it.peer);
+    let omitted = peers.filter(|peer| servers.iter().all(|it| it.id != Some(*peer)));
+    let omitted = BTreeSet::from_iter(omitted);
+    servers.extend(omitted.into_iter().map(|id| ServerStatus {
+        id: Some(id),
+        note: Some(format!("its client address is unknown; {HINT}")),
+        ..ServerStatus::default()
+    }));
+    if let [only] = &mut servers[..]
+        && only.role.serves()
+        && only.role != Role::Standalone
+    {
+        only.note = Some(format!("the other members are unknown; {HINT}"));
+    }
 }

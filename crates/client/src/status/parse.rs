@@ -17,8 +17,19 @@ pub struct Member {
     pub id: u64,
     /// The address on which the member accepts clients.
     pub address: Endpoint,
-    /// Whether the port is a guess. Most ensembles use the same client port on all servers.
-    pub is_guessed: bool,
+    /// How the address is known.
+    pub(super) origin: Origin,
+}
+
+/// The origin of a member's client address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The port is a guess. Most ensembles use the same client port on all servers.
+    Guessed,
+    /// The member list has the address. It can be mistyped, or valid only on the member's host.
+    Listed,
+    /// The user has named the address.
+    Named,
 }
 
 /// Fills in `server` from the response to `srvr`.
@@ -124,7 +135,10 @@ pub fn locate_members(
         let host = specific.unwrap_or(member.peer()).host.clone();
         Member {
             id,
-            is_guessed: member.client.is_none(),
+            origin: match member.client {
+                Some(_) => Origin::Listed,
+                None => Origin::Guessed,
+            },
             address: Endpoint { host, port },
         }
     });
@@ -189,12 +203,12 @@ mod tests {
                     server.3=three:2888:3888;[::1]:2183\nversion=0\n";
         let members = parse_members(conf, PortKind::Plain, 2181);
         let shown = members.iter();
-        let shown = shown.map(|member| (member.id, member.address.to_string(), member.is_guessed));
+        let shown = shown.map(|member| (member.id, member.address.to_string(), member.origin));
         let address = |address: &str| address.to_owned();
         let expected = [
-            (1, address("one:2182"), false),
-            (2, address("two:2181"), true),
-            (3, address("[::1]:2183"), false),
+            (1, address("one:2182"), Origin::Listed),
+            (2, address("two:2181"), Origin::Guessed),
+            (3, address("[::1]:2183"), Origin::Listed),
         ];
         assert_eq!(shown.collect::<Vec<_>>(), expected);
         assert_eq!(parse_server_id(conf), Some(3));

@@ -2,7 +2,7 @@
 
 use super::alarm::Alarm;
 use super::link::Link;
-use super::parse::{Member, parse_epoch, parse_history, parse_server_id, parse_srvr};
+use super::parse::{Member, Origin, parse_epoch, parse_history, parse_server_id, parse_srvr};
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
 use crate::wire::{send, with_timeout};
@@ -63,14 +63,22 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
             if server.note.is_none() && is_keepright(&server, address, options).await {
                 server.version.get_or_insert_with(|| "keepright".to_owned());
                 let quor = four_letter_command(address, "quor", options).await;
-                let quor = quor.unwrap_or_default();
-                server.alarms = quor.lines().filter_map(Alarm::parse).collect();
+                let quor = quor.unwrap_or_else(|error| {
+                    server.note = Some(format!(
+                        "its alarms are unknown, because quor failed: {error}"
+                    ));
+                    String::new()
+                });
+                // A server that does not allow `quor` reports its problems in the response to `srvr`.
+                let lines = || quor.lines().chain(response.lines());
+                server.alarms = lines().filter_map(Alarm::parse).collect();
+                server.links = lines().filter_map(Link::parse).collect();
                 let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
+                server.id = field("Server: ").and_then(|id| id.parse().ok());
                 server.repairs = field("Repaired files: ").map(str::to_owned);
                 server.ensemble = field("Ensemble: ").map(str::to_owned);
                 server.epoch = parse_epoch(&quor).or(server.epoch);
                 parse_history(&mut server, &quor);
-                server.links = quor.lines().filter_map(Link::parse).collect();
             }
         }
         Err(error) => {
@@ -106,11 +114,12 @@ async fn server_id(address: &Endpoint, options: &QueryOptions) -> Option<u64> {
 /// Queries all members concurrently and returns their status, ordered by server id.
 pub async fn query_all(members: Vec<Member>, options: &QueryOptions) -> Vec<ServerStatus> {
     let queries = members.iter().map(async |member| {
-        let mut server = ServerStatus::default();
-        if !member.is_guessed || guess_is_plausible(member, &members, options).await {
-            server = query(&member.address, options).await;
-        } else {
-            server.note = Some("its server.N line does not specify a client port".to_owned());
+        let mut server = query(&member.address, options).await;
+        if let Some(note) = doubt_address(member, &server, &members, options).await {
+            server = ServerStatus {
+                note: Some(note),
+                ..ServerStatus::default()
+            };
         }
         server.id = Some(member.id);
         server
@@ -120,19 +129,32 @@ pub async fn query_all(members: Vec<Member>, options: &QueryOptions) -> Vec<Serv
     servers
 }
 
-/// Returns false if another member has the guessed address of `member`, or if a different server
-/// responds there.
-async fn guess_is_plausible(member: &Member, all: &[Member], options: &QueryOptions) -> bool {
-    if all
-        .iter()
-        .filter(|one| one.address == member.address)
-        .count()
-        > 1
-    {
-        return false;
+/// Returns the reason why `found`, the result of a query at the address of `member`, may describe
+/// another server.
+async fn doubt_address(
+    member: &Member,
+    found: &ServerStatus,
+    all: &[Member],
+    options: &QueryOptions,
+) -> Option<String> {
+    if member.origin == Origin::Named {
+        return None;
     }
-    let found = server_id(&member.address, options).await;
-    found.is_none_or(|found| found == member.id)
+    let address = &member.address;
+    let mut id = found.id;
+    if id.is_none() && found.role != Role::NoResponse {
+        id = server_id(address, options).await;
+    }
+    let has_same_address = |it: &&Member| it.id != member.id && it.address == *address;
+    let other = id.or_else(|| Some(all.iter().find(has_same_address)?.id));
+    let other = other.filter(|other| *other != member.id)?;
+    Some(match member.origin {
+        Origin::Guessed => "its server.N line does not specify a client port".to_owned(),
+        Origin::Listed | Origin::Named => format!(
+            "server {other} also has its client address, {address}; correct its server.N line, or \
+             name another address"
+        ),
+    })
 }
 
 /// Sets the `lag` of each server relative to the leader.

@@ -87,7 +87,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// Every server works without an alarm, the voters reach each other, and at most one leads.
+    /// Every server works without an alarm, the voters reach each other, and exactly one leads.
     Healthy,
     /// The ensemble serves clients, but at least one server or link has a problem.
     Degraded,
@@ -300,6 +300,7 @@ impl EnsembleStatus {
         let is_unhealthy = |server: &&ServerStatus| !server.is_healthy() || is_stray(server);
         let unhealthy: Vec<&ServerStatus> = servers.iter().filter(is_unhealthy).collect();
         let leaders = with_role(Role::Leader).count();
+        let has_one_leader = leaders + with_role(Role::Standalone).count() == 1;
         let broken = broken_link(&servers);
         let alarms = servers.iter().flat_map(|server| &server.alarms);
         let mut kinds = Vec::from_iter(alarms.map(|alarm| alarm.kind));
@@ -309,7 +310,7 @@ impl EnsembleStatus {
             Health::Unknown
         } else if !servers.iter().any(|server| server.role.serves()) {
             Health::Down
-        } else if unhealthy.is_empty() && leaders <= 1 && broken.is_none() && kinds.is_empty() {
+        } else if unhealthy.is_empty() && has_one_leader && broken.is_none() && kinds.is_empty() {
             Health::Healthy
         } else {
             Health::Degraded
@@ -410,6 +411,7 @@ mod tests {
         }
         let unseen = of([Role::Follower, Role::NoResponse, Role::Follower]);
         assert_eq!(unseen.health, Health::Degraded);
+        assert_eq!(of([Role::Follower; 3]).health, Health::Degraded);
         let down = of([Role::NotServing, Role::NoResponse, Role::ReadOnly]);
         assert_eq!(down.health, Health::Down);
         assert!(down.summary.ends_with("; server 3: read-only"), "{down:?}");

@@ -11,15 +11,16 @@ use crate::admin::Admin;
 use crate::admin::commands::listings::{elapsed_ms, off_loop};
 use crate::admin::commands::quorum::quor;
 use crate::admin::monitoring::collector::collect_metrics;
-use crate::admin::monitoring::status::Status;
+use crate::admin::monitoring::status::{Status, links};
 use crate::admin::{NOT_SERVING, VERSION, environment};
 use crate::config::{LISTING_COMMANDS, all_commands};
 use crate::port::ConnectionId;
 use crate::port::connection::handle::Handle;
+use keepright_client::status::{Alarm, Link};
 use keepright_data::members;
-
 use keepright_service::stats::Mode;
 use keepright_storage::inspect::dump::date;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -116,7 +117,8 @@ async fn run_with_status(admin: &Admin, requester: ConnectionId, word: &str) -> 
             let lines = sessionless(admin, requester) + &off_loop(move || clients(&handles)).await;
             stat(admin, &status, &format!("Clients:\n{lines}\n"))
         }
-        "srvr" => stat(admin, &status, ""),
+        "srvr" if is_allowed(admin, "quor") => stat(admin, &status, ""),
+        "srvr" => stat(admin, &status, "") + &problems_without_details(&status),
         _ => return None,
     })
 }
@@ -141,6 +143,23 @@ fn threads() -> String {
     let all = keepright_platform::usage::Thread::all().filter_map(|thread| thread.status());
     let stats = Vec::from_iter(all.map(|it| format!("{} {}", it.name, it.state)));
     format!("Threads: {}\n", stats.join(", "))
+}
+
+/// Formats the alarms and the failed links for a server that does not allow `quor`. The server would
+/// otherwise look healthy, because only `srvr` is always enabled.
+fn problems_without_details(status: &Status) -> String {
+    const HINT: &str = "to see the details, add quor to 4lw.commands.whitelist";
+    let kinds = BTreeSet::from_iter(status.alarms.iter().map(|alarm| alarm.kind));
+    let alarms = kinds.into_iter().map(|kind| Alarm::new(kind, HINT));
+    let failed = links(&status.peers).filter(|link| !link.is_up);
+    let failed = failed.map(|link| Link {
+        problem: Some(HINT.to_owned()),
+        ..link
+    });
+    let lines = alarms.map(|alarm| format!("{alarm}\n"));
+    lines
+        .chain(failed.map(|link| format!("{link}\n")))
+        .collect()
 }
 
 /// Formats the line of `quor` that shows how far back the history reaches.
