@@ -130,7 +130,7 @@ pub const EXACT: &str = "\
 Examples:
   check exact --max-states 10000           compare the recorded configurations up to this size
 
-Exit code: 1 if the counts differ. In that case, two different states have the same hash, and the normal search misses the successors of one of them.";
+The limits select the searches to compare. Exit code: 1 if they select none, if a search fails, or if two counts differ. In the last case, two different states have the same hash, and the normal search misses the successors of one of them.";
 
 pub const BUGS: &str = "\
 Examples:

@@ -1,7 +1,7 @@
 //! `check run`: runs the planned searches and prints their results.
 
 use super::select::Plan;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::report::json;
 use crate::{loss, program};
 use clap::ValueEnum;
@@ -96,6 +96,11 @@ pub fn run_all(
     format: Format,
     files: &OutputFiles,
 ) -> Result<Results> {
+    if matches!(engine, Engine::Stateright) && limits.max_time.is_some() {
+        // A search with one thread would ignore the limit.
+        let problem = "--max-time does not apply to --engine stateright; use --max-states";
+        return Err(Error::usage(problem));
+    }
     let planned = plan.runs.len();
     let runs = search_all(plan.runs, &plan.usual_states, engine, limits, format);
     let mut conclusion = summary::conclusion(&runs, planned, plan.witnesses);

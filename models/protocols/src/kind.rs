@@ -54,6 +54,8 @@ pub struct Kind {
     /// Returns the cost of the first command and, for a protocol with a log, of the second.
     pub cost: fn() -> (Cost, Option<Cost>),
     pub(crate) deploy: Option<fn() -> Result<Deployment, Error>>,
+    min_servers: u8,
+    max_writes: u8,
     ids: Vec<InvariantIds>,
     claims: Vec<(Property, Bounds)>,
     mutants: Vec<Case<(), Bounds>>,
@@ -98,6 +100,8 @@ impl Kind {
             invariants,
             cost: cost::measure::<P>,
             deploy: None,
+            min_servers: P::MIN_SERVERS,
+            max_writes: P::MAX_WRITES,
             ids: P::INVARIANTS
                 .iter()
                 .map(|it| ids(it.id, it.witness_id))
@@ -168,6 +172,20 @@ impl Kind {
         Ok(claimed)
     }
 
+    /// Returns `bounds` if a search can honor them.
+    pub(crate) fn validate(&self, bounds: Bounds) -> Result<Bounds, explore::Error> {
+        // A protocol with proposers and acceptors has no servers.
+        let problem = if (1..self.min_servers).contains(&bounds.servers) {
+            format!("needs at least {} servers; raise --servers", self.min_servers)
+        } else if bounds.writes > self.max_writes {
+            format!("supports at most {} writes; reduce --writes", self.max_writes)
+        } else {
+            return Ok(bounds);
+        };
+        let name = self.info.name;
+        Err(explore::Error::Usage(format!("the model {name} {problem}")))
+    }
+
     /// Returns this protocol within `bounds`.
     pub fn within(&self, bounds: Bounds) -> Configuration {
         registry::configuration(&Arc::new(self.clone()), bounds)
@@ -222,7 +240,7 @@ impl Definition for Kind {
                 first.size_options()
             )));
         }
-        Ok(Bounds {
+        self.validate(Bounds {
             timeouts: flags.value("timeouts"),
             crashes: flags.value("crashes"),
             partitions: options.partitions,

@@ -147,7 +147,8 @@ impl Kind {
 
     fn bounds(&self, selection: &Selection) -> Result<Option<Bounds>, Error> {
         let missing = || Error::Usage("the protocol has no default bounds in its INFO".into());
-        selection.bounds(*self.info.bounds.first().ok_or_else(missing)?)
+        let bounds = selection.bounds(*self.info.bounds.first().ok_or_else(missing)?)?;
+        Ok(bounds.map(|it| self.validate(it)).transpose()?)
     }
 
     fn select(&self, selection: &Selection) -> Result<Box<dyn Exploration>, Error> {

@@ -78,6 +78,10 @@ pub trait Protocol:
     /// Whether all servers are interchangeable and idle until the first timeout or fault. The model
     /// then lets that event happen only on server 1, because all other runs are symmetric.
     const SYMMETRIC: bool = false;
+    /// The smallest number of servers with which the protocol works.
+    const MIN_SERVERS: u8 = 1;
+    /// The largest number of commands that [`Self::requests`] supports.
+    const MAX_WRITES: u8 = u8::MAX;
     /// The name, description and default bounds.
     const INFO: ProtocolInfo;
     /// The invariants, which must hold in every state. Together with the claims, there may be up to

@@ -154,6 +154,11 @@ pub fn simulate(
         end.ok_or_else(|| Error::Usage("the last seed is too large; reduce --seed".to_owned()))?;
     let all_seeds = options.seed..end;
     let seeds = options.shard.unwrap_or(Shard::ALL).part(&all_seeds);
+    if seeds.is_empty() {
+        return Err(Error::Usage(
+            "this shard has no runs; raise --runs, or use fewer shards".to_owned(),
+        ));
+    }
     let started = Instant::now();
     run::listen_for_interrupt();
     let campaign = Campaign {

@@ -14,6 +14,7 @@ use keepright_engine::explore::display::style::wrapped;
 use keepright_engine::explore::display::table::{counted, grouped, seconds, table_of};
 use keepright_engine::explore::output::OutputFiles;
 use keepright_engine::search::engine::Limits;
+use keepright_engine::search::panics::NO_PANIC;
 use keepright_platform::outln;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -44,10 +45,12 @@ impl Report {
     /// Prints the report, and returns whether the simulation has passed.
     pub fn print(&self, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
         let stats = &self.stats;
+        let mut violations = Vec::new();
         for (number, plan) in stats.failures.iter().enumerate() {
             let plan: Plan = plan.parse()?;
             let violated = |plan: &Plan| world::run(plan, subject, false).violation_id();
             let id = violated(&plan);
+            violations.extend(id);
             let before = counted(plan.faults.len(), "fault");
             let plan = plan.shrink(|plan| id.is_some() && violated(plan) == id);
             outln!(
@@ -67,17 +70,19 @@ impl Report {
         }
         let missing = self.missing_coverage();
         let planned = self.seeds.end.saturating_sub(self.seeds.start);
-        let has_failed = !stats.failures.is_empty();
         let conclusion = match missing {
             _ if !stats.unrepeatable.is_empty() => {
                 Conclusion::new(Verdict::Failed, "two runs of the same plan differ")
             }
-            _ if has_failed => conclude(subject, true),
+            _ if violations.len() < stats.failures.len() => {
+                Conclusion::new(Verdict::Failed, "a run has failed, but its repetition has not")
+            }
+            _ if !violations.is_empty() => conclude(subject, &violations),
             _ if stats.runs < planned => {
                 Conclusion::new(Verdict::Incomplete, "no run has failed so far")
             }
             Some(event) => Conclusion::new(Verdict::Failed, format!("no run had {event}")),
-            None => conclude(subject, false),
+            None => conclude(subject, &[]),
         };
         let [runs, planned, steps, minutes, kept] = [
             stats.runs,
@@ -200,7 +205,7 @@ impl Report {
 
 /// Prints one run with its verdict, and returns whether it has passed.
 pub fn print_run(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
-    let conclusion = conclude(subject, print_trace(plan, subject, files)?);
+    let conclusion = conclude(subject, print_trace(plan, subject, files)?.as_slice());
     print_differences();
     conclusion.print();
     Ok(conclusion.is_passed())
@@ -213,8 +218,8 @@ fn print_differences() {
     outln!("{}\n", wrapped("Differences from a server: ", 4, text));
 }
 
-/// Prints the steps of a run, and returns whether it violates a check.
-fn print_trace(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
+/// Prints the steps of a run, and returns the id of the check that it violates.
+fn print_trace(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<Option<&'static str>, Error> {
     let recording = Recording::new(plan, subject);
     let info = recording.info();
     outln!("{}\n", recording.text());
@@ -238,13 +243,18 @@ fn print_trace(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bo
                 .as_ref(),
         )?;
     }
-    Ok(violation.is_some())
+    Ok(violation.map(|it| it.id))
 }
 
-fn conclude(subject: &Subject, has_failed: bool) -> Conclusion {
-    match (subject.bug.name, has_failed) {
+/// Returns the verdict for runs that have violated the checks with these ids.
+fn conclude(subject: &Subject, violations: &[&str]) -> Conclusion {
+    match (subject.bug.name, !violations.is_empty()) {
         (None, false) => Conclusion::new(Verdict::Passed, "no run violates a check"),
         (None, true) => Conclusion::new(Verdict::Failed, "a run violates a check"),
+        (Some(name), true) if violations.iter().all(|id| *id == NO_PANIC) => Conclusion::new(
+            Verdict::Failed,
+            format!("the mutant {name} causes a panic, which does not show that a check detects it"),
+        ),
         (Some(name), true) => {
             Conclusion::new(Verdict::Passed, format!("the mutant {name} was caught"))
         }
@@ -311,4 +321,17 @@ fn read(file: &Path) -> io::Result<Vec<Report>> {
         Some(report.map_err(|error| io::Error::other(format!("line {number} is corrupt: {error}"))))
     });
     results.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_does_not_catch_a_mutant() {
+        let mut subject = Subject::default();
+        subject.bug.name = Some("no_trunc");
+        assert!(!conclude(&subject, &[NO_PANIC]).is_passed());
+        assert!(conclude(&subject, &[NO_PANIC, "sessions"]).is_passed());
+    }
 }

@@ -269,6 +269,7 @@ fn invalid_arguments_are_rejected_with_a_hint() {
         ("simulate --mutant no_trunk", "no_trunc"),
         ("simulate --only session", "sessions"),
         ("simulate --shard 4/3", "with I from 1 to N"),
+        ("simulate --runs 1 --shard 1/4", "this shard has no runs"),
         ("simulate --seed 18446744073709551615", "reduce --seed"),
         ("simulate --plan 1", "SEED/CLIENTS"),
         ("simulate --plan 1/1/Pause,5", "is not a fault"),

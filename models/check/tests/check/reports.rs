@@ -160,6 +160,31 @@ fn the_default_report_names_each_phase_and_promise_and_claims_nothing_unfinished
 }
 
 #[test]
+fn options_that_a_search_cannot_honor_are_rejected() {
+    for arguments in [
+        "run two_phase --writes 3",
+        "run three_phase --servers 1",
+        "run primary_backup --servers 1",
+        "run zab --writes 0 --engine stateright --max-time 1",
+    ] {
+        assert_eq!(check(arguments), (String::new(), Some(2)), "{arguments}");
+    }
+}
+
+#[test]
+fn a_malformed_vote_disables_the_symmetry() {
+    let (text, _) = check("run zab --writes 0 --malformed-votes 1 --max-states 2000");
+    assert!(last_line(&text).contains("nothing is violated"), "{text}");
+}
+
+#[test]
+fn exact_reports_the_searches_that_it_has_not_compared() {
+    let (text, code) = check("exact election --max-states 2000");
+    assert!(last_line(&text).starts_with("EXACT: 1 of 3 "), "{text}");
+    assert_eq!(code, Some(0));
+}
+
+#[test]
 fn help_is_short_and_leads_to_the_other_options() {
     for command in ["run", "live", "explore", "exact"] {
         let (text, _) = check(&format!("{command} --help"));

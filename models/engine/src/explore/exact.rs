@@ -28,6 +28,8 @@ pub struct ExactCount {
 pub struct Comparison {
     /// The model and its bounds.
     pub heading: String,
+    /// Whether the normal search ended with a violation or an error.
+    pub has_failed: bool,
     /// The count of the normal search, or `None` if that search did not finish.
     pub by_hash: Option<usize>,
     /// The count by full state, or `None` if it was skipped.
@@ -50,6 +52,7 @@ impl Comparison {
     pub fn line(&self) -> String {
         let heading = &self.heading;
         match (self.by_hash, self.exact) {
+            _ if self.has_failed => format!("{heading}: not compared, because the search FAILED"),
             (None, _) => format!("{heading}: not compared, too large for these limits"),
             (Some(count), Some(exact)) if exact.complete => {
                 let verdict = if self.agree() {
@@ -75,6 +78,7 @@ pub(crate) fn compare(mut model: AnyModel, outcome: &Outcome, limits: Limits) ->
     let exact = by_hash.map(|_| search(&model, limits));
     Comparison {
         heading,
+        has_failed: matches!(outcome.end, End::Violation | End::Failed),
         by_hash,
         exact,
     }
@@ -130,6 +134,7 @@ mod tests {
     fn different_counts_do_not_agree() {
         let comparison = Comparison {
             heading: "a model".to_owned(),
+            has_failed: false,
             by_hash: Some(2),
             exact: Some(ExactCount {
                 distinct: 3,

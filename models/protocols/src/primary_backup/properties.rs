@@ -11,6 +11,7 @@ use std::fmt::Write as _;
 impl Protocol for PrimaryBackup {
     type Ghost = ();
 
+    const MIN_SERVERS: u8 = 2;
     const INFO: ProtocolInfo = ProtocolInfo {
         name: "primary_backup",
         about: "primary-backup replication: a write is done when every server has it",

@@ -11,6 +11,8 @@ impl Protocol for ThreePhase {
     type Ghost = Outcomes;
 
     const LOG: bool = false;
+    const MIN_SERVERS: u8 = 2;
+    const MAX_WRITES: u8 = 2;
     const INFO: ProtocolInfo = ProtocolInfo {
         name: "three_phase",
         about: "three-phase commit: all participants learn the result of the vote before any commits",

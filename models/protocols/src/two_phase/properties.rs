@@ -11,6 +11,8 @@ impl Protocol for TwoPhase {
     type Ghost = Outcomes;
 
     const LOG: bool = false;
+    const MIN_SERVERS: u8 = 2;
+    const MAX_WRITES: u8 = 2;
     const INFO: ProtocolInfo = ProtocolInfo {
         name: "two_phase",
         about: "two-phase commit: a coordinator collects all votes, and then announces the decision",

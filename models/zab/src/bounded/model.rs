@@ -156,7 +156,8 @@ impl Environment {
         witnesses: bool,
     ) -> Self {
         let setting = Setting {
-            symmetry: setting.symmetry && !bounds.unreduced,
+            // A malformed vote has a fixed sender and recipient, which breaks the symmetry.
+            symmetry: setting.symmetry && !bounds.unreduced && bounds.malformed_votes == 0,
             ..setting
         };
         let mut config = Config {
