@@ -176,9 +176,15 @@ impl Kind {
     pub(crate) fn validate(&self, bounds: Bounds) -> Result<Bounds, explore::Error> {
         // A protocol with proposers and acceptors has no servers.
         let problem = if (1..self.min_servers).contains(&bounds.servers) {
-            format!("needs at least {} servers; raise --servers", self.min_servers)
+            format!(
+                "needs at least {} servers; raise --servers",
+                self.min_servers
+            )
         } else if bounds.writes > self.max_writes {
-            format!("supports at most {} writes; reduce --writes", self.max_writes)
+            format!(
+                "supports at most {} writes; reduce --writes",
+                self.max_writes
+            )
         } else {
             return Ok(bounds);
         };

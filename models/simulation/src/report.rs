@@ -74,9 +74,10 @@ impl Report {
             _ if !stats.unrepeatable.is_empty() => {
                 Conclusion::new(Verdict::Failed, "two runs of the same plan differ")
             }
-            _ if violations.len() < stats.failures.len() => {
-                Conclusion::new(Verdict::Failed, "a run has failed, but its repetition has not")
-            }
+            _ if violations.len() < stats.failures.len() => Conclusion::new(
+                Verdict::Failed,
+                "a run has failed, but its repetition has not",
+            ),
             _ if !violations.is_empty() => conclude(subject, &violations),
             _ if stats.runs < planned => {
                 Conclusion::new(Verdict::Incomplete, "no run has failed so far")
@@ -219,7 +220,11 @@ fn print_differences() {
 }
 
 /// Prints the steps of a run, and returns the id of the check that it violates.
-fn print_trace(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<Option<&'static str>, Error> {
+fn print_trace(
+    plan: &Plan,
+    subject: &Subject,
+    files: &OutputFiles,
+) -> Result<Option<&'static str>, Error> {
     let recording = Recording::new(plan, subject);
     let info = recording.info();
     outln!("{}\n", recording.text());
@@ -253,7 +258,9 @@ fn conclude(subject: &Subject, violations: &[&str]) -> Conclusion {
         (None, true) => Conclusion::new(Verdict::Failed, "a run violates a check"),
         (Some(name), true) if violations.iter().all(|id| *id == NO_PANIC) => Conclusion::new(
             Verdict::Failed,
-            format!("the mutant {name} causes a panic, which does not show that a check detects it"),
+            format!(
+                "the mutant {name} causes a panic, which does not show that a check detects it"
+            ),
         ),
         (Some(name), true) => {
             Conclusion::new(Verdict::Passed, format!("the mutant {name} was caught"))

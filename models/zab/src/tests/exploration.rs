@@ -81,6 +81,17 @@ fn hashed_and_exact_state_counts_agree() {
     }
 }
 
+#[test]
+fn an_exact_count_reports_a_violation() {
+    let case = crate::mutants::cases::all().find(|case| case.name == "no_trunc");
+    let model = case.expect("the mutant exists").environment();
+    assert!(
+        Box::<dyn Exploration>::from(model)
+            .compare(LIMITS)
+            .has_failed
+    );
+}
+
 /// Returns the number of states at each depth of a model.
 fn level_sizes(model: &str, bounds: Bounds) -> Vec<usize> {
     let setting = catalogue::find(model).expect("a model").setting;
