@@ -170,9 +170,10 @@ fn no_tool_and_no_start_uses_only_half_of_the_data() {
         assert!(program.output().unwrap().status.success(), "{arguments}");
     };
     succeeds(&format!("backup . backup --log-dir {logs}"));
-    for command in ["reset-data .", "restore backup . --yes"] {
+    for command in ["reset-data .", "restore backup . --yes", "dump ."] {
         assert_fails_without_a_change(&dir, command, &format!("--log-dir {logs}"));
     }
+    assert_fails_without_a_change(Path::new(logs), "reset-data .", "only the logs");
 
     succeeds("restore --config zoo.cfg --yes");
     let undo = |dir: &Path| {
@@ -180,7 +181,13 @@ fn no_tool_and_no_start_uses_only_half_of_the_data() {
         fs::rename(dir.join("version-2.aside-1"), dir.join("version-2")).unwrap();
     };
     undo(&dir);
-    assert_fails_without_a_change(&dir, "server --config zoo.cfg", "do not belong");
+    for command in [
+        "server --config zoo.cfg",
+        &format!("reset-data . --log-dir {logs}"),
+        &format!("restore backup . --log-dir {logs} --yes"),
+    ] {
+        assert_fails_without_a_change(&dir, command, "do not belong");
+    }
     undo(Path::new(logs));
     server.start_again();
     assert!(server.client().ask(&get("/kept")).result.is_ok());

@@ -57,7 +57,7 @@ impl Switch {
     /// Fails if old data has reached the epoch of `new`, because servers that still have such data
     /// would be mistaken for members of the new ensemble.
     pub(super) fn plan(target: &Layout, new: &Storage<TreePayload>) -> Result<Self, BackupError> {
-        pairing::ensure_logs_included(target)?;
+        pairing::ensure_one_server(target)?;
         let resumed = interrupted_number(target);
         let number = resumed.unwrap_or_else(|| target.free_aside_number());
         let metadata = metadata::read(target).ok().flatten();

@@ -164,11 +164,11 @@ impl Layout {
     /// Returns the old and the new path of each directory.
     ///
     /// # Errors
-    /// Fails if a server is using the directories, if its logs are in another directory, or if a
-    /// file system call fails.
+    /// Fails if a server is using the directories, if they are not the two directories of one
+    /// server, or if a file system call fails.
     pub fn move_aside(&self) -> Result<Vec<(PathBuf, PathBuf)>, StorageError> {
         self.ensure_unused()?;
-        pairing::ensure_logs_included(self)?;
+        pairing::ensure_one_server(self)?;
         let _locks = self.lock()?;
         let disk = Disk::default();
         disk.remove(&self.initialize_marker())?;

@@ -82,9 +82,32 @@ pub(crate) fn examine(layout: &Layout) -> Result<(), StorageError> {
     Err(mismatch_error(layout, problem, hint))
 }
 
+/// Fails if a tool that replaces the data of `layout` would replace only a part of a server's data.
+pub(crate) fn ensure_one_server(layout: &Layout) -> Result<(), StorageError> {
+    ensure_logs_included(layout)?;
+    let data = layout.snapshots();
+    let logs = layout.logs();
+    let problem = match Copies::read(layout) {
+        // An interrupted restore may have replaced only one of the directories.
+        _ if layout.ensure_no_restore().is_err() => return Ok(()),
+        Ok(Copies([Valid(other), Valid(own)])) if own.pair != other.pair => format!(
+            "the logs in {} do not belong to the snapshots in {}",
+            logs.display(),
+            data.display()
+        ),
+        Ok(Copies([Valid(other), Missing])) if data == logs && !other.logs.is_empty() => {
+            format!("{} has only the logs of a server", data.display())
+        }
+        _ => return Ok(()),
+    };
+    let hint = "specify the dataDir and the dataLogDir (--log-dir) of one server; or, if no server \
+                needs these files, move them away";
+    Err(mismatch_error(layout, problem, hint.to_owned()))
+}
+
 /// Fails if `layout` has no `dataLogDir`, but the logs of its snapshots are still in one. A tool would
-/// replace only half of the data. Unreadable metadata is no reason to fail, because the tools also
-/// replace corrupt data.
+/// use only half of the data. Unreadable metadata is no reason to fail, because the tools also handle
+/// corrupt data.
 pub(crate) fn ensure_logs_included(layout: &Layout) -> Result<(), StorageError> {
     let Ok(Copies([Missing, Valid(own)])) = Copies::read(layout) else {
         return Ok(());

@@ -7,6 +7,7 @@
 //! Spec: `spec/server/tools.md`.
 
 use crate::directory::layout::Layout;
+use crate::directory::pairing;
 use crate::error::StorageError;
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::retention::{AllFiles, retired};
@@ -60,6 +61,9 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
             writeln!(out, "{}", text(&value))
         }
     };
+    if selection.log {
+        pairing::ensure_logs_included(layout)?;
+    }
     let mut unreadable = None;
     if selection.snapshot {
         unreadable = dump_snapshot(layout, &mut show)?;
