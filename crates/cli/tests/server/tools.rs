@@ -44,6 +44,21 @@ fn a_benchmark_counts_its_responses_and_leaves_no_znode() {
 }
 
 #[test]
+fn a_benchmark_fails_if_it_ends_during_an_outage() {
+    let (_client, mut server) = Server::start("").client_and_server();
+    let host = format!("127.0.0.1:{}", server.port);
+    let mut bench = keepright();
+    bench.args(["bench", &host, "--rate=10", "--clients=1", "--seconds=600"]);
+    let mut bench = Process(bench.stdout(Stdio::null()).spawn().unwrap());
+    server.wait_until(|it| it.word("cons").contains("lop=SETD"));
+    server.kill();
+    // Requests become due during this time.
+    std::thread::sleep(Duration::from_millis(500));
+    bench.signal(Signal::SIGINT);
+    assert_eq!(bench.wait().unwrap().code(), Some(1));
+}
+
+#[test]
 fn hosts_override_the_environment_but_not_the_option() {
     let mut server = Server::start("");
     drop(server.client());

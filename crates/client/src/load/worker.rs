@@ -158,11 +158,16 @@ impl Worker {
                     }
                 },
             };
+            let is_stopping = *phase.borrow() == Phase::Stopping;
+            if is_stopping && self.pacer.is_some() {
+                // The requests that became due without a connection are lost too.
+                self.queue_due_requests(&mut BytesMut::new());
+            }
             let mut results = results.borrow_mut();
             results.lost += self.in_flight.len() as u64;
             results.last_error = Some(error.to_string());
             self.in_flight.clear();
-            if *phase.borrow() == Phase::Stopping {
+            if is_stopping {
                 return;
             }
         }
@@ -179,7 +184,8 @@ impl Worker {
         let pacer = self.pacer.clone();
         let mut received = BytesMut::new();
         let mut unsent = BytesMut::new();
-        let mut is_sending = false;
+        // Requests may have become due without a connection, and the test may be stopping already.
+        let mut is_sending = self.queue_due_requests(&mut unsent);
         let mut last_received = Instant::now();
         loop {
             let stopping = *phase.borrow_and_update() == Phase::Stopping;
