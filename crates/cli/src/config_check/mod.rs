@@ -5,7 +5,7 @@ mod preflight;
 use crate::options::Global;
 use keepright_client::status::{ServerStatus, locate_members, query_all};
 use keepright_platform::outln;
-use keepright_server::config::Config;
+use keepright_server::config::{Config, Environment};
 use keepright_server::config_check;
 use keepright_storage::Layout;
 use std::path::PathBuf;
@@ -81,6 +81,10 @@ pub fn run(options: &Options, global: &Global) -> ExitCode {
         Ok(config) => {
             let mut warnings = [config.warnings.clone(), config_check::warnings(&config)].concat();
             let mut errors = config_check::errors(&config);
+            // In the image, a start also examines the variables and the volumes.
+            let start =
+                Environment::of_process().load_for_start(Some(&options.file), &options.define);
+            errors.extend(start.err().map(|error| error.to_string()));
             match check_logs(&config) {
                 Ok(found) => warnings.extend(found),
                 Err(error) => errors.push(error.to_string()),

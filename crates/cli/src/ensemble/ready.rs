@@ -2,7 +2,7 @@
 
 use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail};
-use keepright_client::status::{QueryOptions, Role, query};
+use keepright_client::status::{QueryOptions, Role, ServerStatus, query};
 use keepright_data::members::Endpoint;
 use keepright_server::config::Environment;
 
@@ -37,24 +37,24 @@ pub fn run(options: &Options, global: &Global) -> Result<()> {
     };
     let query = global.query(options.timeout)?;
     for address in &addresses {
-        let role = check(address, &query)?.name();
+        let role = check(address, &query)?.role.name();
         let json = serde_json::json!({"address": address.to_string(), "role": role});
         global.print(format!("{address} is ready: {role}"), json);
     }
     Ok(())
 }
 
-/// Returns the role of the server at `address`, or the reason why it is not ready.
-pub fn check(address: &Endpoint, options: &QueryOptions) -> Result<Role> {
+/// Returns the status of the server at `address`, or the reason why it is not ready.
+pub fn check(address: &Endpoint, options: &QueryOptions) -> Result<ServerStatus> {
     let server = crate::runtime()?.block_on(query(address, options));
     let serves = server.role.serves() || server.role == Role::ReadOnly;
-    let mut alarms = server.alarms.into_iter();
+    let mut alarms = server.alarms.iter();
     let alarm =
         alarms.find(|it| it.kind.prevents_readiness() || !serves && !it.kind.is_early_warning());
-    match server.note.or(alarm.map(|it| it.text)) {
+    match server.note.as_ref().or(alarm.map(|it| &it.text)) {
         Some(problem) => bail!("{address} is not ready: {problem}"),
         None if !serves => bail!("{address} is not ready: it does not serve clients"),
-        None => Ok(server.role),
+        None => Ok(server),
     }
 }
 

@@ -5,7 +5,8 @@
 
 use crate::ensemble::ready;
 use crate::options::{Global, Login};
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
+use keepright_client::operator::Channel;
 use keepright_client::requests::get_data;
 use keepright_client::status::locate_members;
 use keepright_client::{RequestError, Session};
@@ -144,7 +145,7 @@ fn change(
     }
     for (id, address) in client_addresses(&next, login) {
         if current.servers().keys().all(|known| known.0 != id) {
-            ready::check(&address, &login.query())?;
+            check_new_member(id, &address, login)?;
         }
     }
     let request = Request::Reconfig(Reconfiguration {
@@ -154,6 +155,21 @@ fn change(
         version,
     });
     Ok(read(session.call(request)?)?.0)
+}
+
+/// Fails unless the server `id` is ready at `address`. If the address were mistyped, another server
+/// could respond, and the change would add a voter that does not run.
+fn check_new_member(id: u64, address: &Endpoint, login: &Login) -> Result<()> {
+    let server = ready::check(address, &login.query())?;
+    // ZooKeeper has no channel for operators.
+    if server.version.is_some_and(|it| it.starts_with("keepright")) {
+        let found = Channel::open(&login.connector, address)?.greeting.server;
+        ensure!(
+            found == id,
+            "server {found} responds at {address}, the client address of server.{id}; correct that line"
+        );
+    }
+    Ok(())
 }
 
 /// Returns the member list in a response, and the version that a change must name.

@@ -42,6 +42,25 @@ fn with_admin_server(more: &str) -> (Server, u16) {
 }
 
 #[test]
+fn config_check_rejects_the_variables_that_a_start_in_the_image_rejects() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(
+        dir.path().join("zoo.cfg"),
+        "dataDir=data\nclientPort=2181\n",
+    )
+    .unwrap();
+    let variables = [("KEEPRIGHT_IMAGE", "true"), ("ZOO_ENABLE_AUTH", "yes")];
+    let mut check = program(
+        dir.path(),
+        &variables.map(|(name, it)| (name, it.to_owned())),
+    );
+    let output = check.args(["config", "check", "zoo.cfg"]).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("ZOO_ENABLE_AUTH"), "{error}");
+    assert_eq!(output.status.code(), Some(2));
+}
+
+#[test]
 fn a_blocked_log_reader_does_not_stop_the_server_and_the_gap_is_reported() {
     let port = free_port();
     let keys = format!("clientPort={port} audit.enable=true admin.enableServer=false");
@@ -225,6 +244,11 @@ fn an_ensemble_from_environment_variables_grows_and_shrinks_while_a_client_write
     assert_eq!(set_members(5, &["--auth", &auth, "--remove-only"]).2, 0);
     let (_, error, code) = set_members(5, &["--auth", &auth, "--timeout", "0"]);
     assert!(code == 1 && error.contains("is not ready"), "{error}");
+    let renamed = lines[..3].join("\n").replace("server.3=", "server.4=");
+    eventually("server 3 is not taken for server 4", || {
+        let arguments = ["set-members", &renamed, "--auth", &auth, "--timeout=0"];
+        run(&arguments, "").1.contains("server 3 responds at")
+    });
     assert_eq!(voters(&first), 3);
 
     let mut client = first.client();
