@@ -70,17 +70,44 @@ fn status_misses_no_member_if_the_list_is_unreadable() {
         ));
         let hosts = [1, 2, 3].map(|id| format!("127.0.0.1:{}", ensemble.server(id).port));
         let status = |hosts: &[String]| run(&["status", &hosts.join(",")], "");
-        eventually("all servers are healthy", || status(&hosts).2 == 0);
-        for host in hosts.chunks(1) {
-            let (text, _, code) = status(host);
-            assert!(code == 1 && text.contains("name all servers"), "{text}");
+        ensemble.all_serve();
+        for some in [&hosts[..1], &hosts[1..]] {
+            let (text, _, code) = status(some);
+            assert!(
+                code == 1 && text.contains("to 4lw.commands.whitelist"),
+                "{text}"
+            );
+        }
+        if commands.contains("quor") {
+            eventually("all servers are healthy", || status(&hosts).2 == 0);
         }
         ensemble.server(3).kill();
         eventually("the other servers report the failure", || {
-            let (text, _, code) = status(&hosts[..2]);
-            code == 1 && text.contains("is the leader; server 3: unknown")
+            status(&hosts[..2]).0.contains("Link to server 3: down")
         });
     }
+}
+
+#[test]
+fn status_needs_the_response_to_quor() {
+    let (_client, server) = Server::start("").client_and_server();
+    let proxy = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let host = proxy.local_addr().unwrap().to_string();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for mut stream in proxy.incoming().flatten() {
+                let mut word = [0; 4];
+                stream.read_exact(&mut word).unwrap();
+                if &word == b"quor" {
+                    return;
+                }
+                let response = server.word(str::from_utf8(&word).unwrap());
+                stream.write_all(response.as_bytes()).unwrap();
+            }
+        });
+        let (text, _, code) = run(&["status", &host], "");
+        assert!(code == 1 && text.contains("alarms are unknown"), "{text}");
+    });
 }
 
 #[test]

@@ -211,7 +211,7 @@ async fn query_members(
     servers
 }
 
-/// Reports the members that the user has evidently not named, if no server has revealed its list.
+/// Reports the members that the user may not have named, if no server has revealed its list.
 fn report_omitted_members(servers: &mut Vec<ServerStatus>) {
     const HINT: &str = "name all servers, or add conf to 4lw.commands.whitelist";
     let peers = servers.iter().flat_map(|it| &it.links).map(|it| it.peer);
@@ -222,10 +222,17 @@ fn report_omitted_members(servers: &mut Vec<ServerStatus>) {
         note: Some(format!("its client address is unknown; {HINT}")),
         ..ServerStatus::default()
     }));
-    if let [only] = &mut servers[..]
-        && only.role.serves()
-        && only.role != Role::Standalone
-    {
-        only.note = Some(format!("the other members are unknown; {HINT}"));
+    let is_alone = servers.len() == 1;
+    let is_member = |it: &&mut ServerStatus| it.role.serves() && it.role != Role::Standalone;
+    for server in servers.iter_mut().filter(is_member) {
+        // Only `quor` has the id and all links. ZooKeeper 3.4 has no way to reveal its members.
+        let hint = match &server.version {
+            Some(version) if version.starts_with("keepright") && server.id.is_none() => {
+                "add conf or quor to 4lw.commands.whitelist"
+            }
+            _ if is_alone => HINT,
+            _ => continue,
+        };
+        server.note = Some(format!("the other members are unknown; {hint}"));
     }
 }

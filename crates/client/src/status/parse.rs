@@ -10,6 +10,9 @@ use keepright_types::Zxid;
 /// The hosts with which a server listens on all addresses.
 const WILDCARD_HOSTS: [&str; 4] = ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0"];
 
+/// A part of the response to a command that `4lw.commands.whitelist` does not allow.
+pub(super) const NOT_ALLOWED: &str = "is not in the whitelist";
+
 /// A member of an ensemble and its client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -61,7 +64,7 @@ pub(super) fn parse_srvr(server: &mut ServerStatus, response: &str) {
             _ => {}
         }
     }
-    let note = if response.contains("is not in the whitelist") {
+    let note = if response.contains(NOT_ALLOWED) {
         "the srvr command is disabled; add it to 4lw.commands.whitelist"
     } else if server.role == Role::NotServing && !response.contains("not currently serving") {
         "the response is not from a ZooKeeper server"

@@ -2,7 +2,9 @@
 
 use super::alarm::Alarm;
 use super::link::Link;
-use super::parse::{Member, Origin, parse_epoch, parse_history, parse_server_id, parse_srvr};
+use super::parse::{
+    Member, NOT_ALLOWED, Origin, parse_epoch, parse_history, parse_server_id, parse_srvr,
+};
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
 use crate::wire::{send, with_timeout};
@@ -63,12 +65,11 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
             if server.note.is_none() && is_keepright(&server, address, options).await {
                 server.version.get_or_insert_with(|| "keepright".to_owned());
                 let quor = four_letter_command(address, "quor", options).await;
-                let quor = quor.unwrap_or_else(|error| {
-                    server.note = Some(format!(
-                        "its alarms are unknown, because quor failed: {error}"
-                    ));
-                    String::new()
-                });
+                let quor = quor.unwrap_or_default();
+                if !quor.starts_with("Server: ") && !quor.contains(NOT_ALLOWED) {
+                    let note = "its alarms are unknown, because it did not respond to quor";
+                    server.note = Some(note.to_owned());
+                }
                 // A server that does not allow `quor` reports its problems in the response to `srvr`.
                 let lines = || quor.lines().chain(response.lines());
                 server.alarms = lines().filter_map(Alarm::parse).collect();
