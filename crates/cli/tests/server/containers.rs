@@ -55,7 +55,7 @@ fn config_check_rejects_the_variables_that_a_start_in_the_image_rejects() {
         &variables.map(|(name, it)| (name, it.to_owned())),
     );
     let output = check.args(["config", "check", "zoo.cfg"]).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
+    let error = String::from_utf8_lossy(&output.stdout);
     assert!(error.contains("ZOO_ENABLE_AUTH"), "{error}");
     assert_eq!(output.status.code(), Some(2));
 }
