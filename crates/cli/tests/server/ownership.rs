@@ -174,6 +174,10 @@ fn no_tool_and_no_start_uses_only_half_of_the_data() {
         assert_fails_without_a_change(&dir, command, &format!("--log-dir {logs}"));
     }
     assert_fails_without_a_change(Path::new(logs), "reset-data .", "only the logs");
+    let log = "version-2/log.100000001";
+    fs::copy(Path::new(logs).join(log), dir.join(log)).unwrap();
+    succeeds("dump .");
+    fs::remove_file(dir.join(log)).unwrap();
 
     succeeds("restore --config zoo.cfg --yes");
     let undo = |dir: &Path| {

@@ -61,7 +61,7 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
             writeln!(out, "{}", text(&value))
         }
     };
-    if selection.log {
+    if selection.log && layout.list_logs()?.is_empty() {
         pairing::ensure_logs_included(layout)?;
     }
     let mut unreadable = None;
