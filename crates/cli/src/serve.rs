@@ -2,7 +2,7 @@
 
 use crate::{image, log};
 use keepright_server::RunError;
-use keepright_server::config::{Config, ConfigFile, Environment};
+use keepright_server::config::{Config, Environment};
 use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
@@ -47,11 +47,9 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     #[cfg(feature = "mimalloc")]
     crate::allocator::configure();
     let environment = Environment::of_process();
-    let load = || match &options.config {
-        Some(path) => Config::load_with(path, &options.define),
-        None => environment.load(&options.define),
-    };
-    let config = environment.load_for_start(options.config.as_deref(), &options.define)?;
+    let given = options.config.as_deref();
+    let config = environment.load_for_start(given, &options.define);
+    let config = config.map_err(|faults| *faults.first)?;
     let missing_logs = crate::config_check::check_logs(&config)?;
     image::leave_root(&config)?;
     #[cfg(feature = "mimalloc")]
@@ -62,17 +60,14 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     if let Some(note) = missing_logs {
         tracing::warn!(%note, "recovery warning");
     }
-    let on_hangup = || match load() {
+    let on_hangup = || match environment.load(given, &options.define) {
         Ok(config) => {
             let log_level = apply_log_level(&config, log_filter);
             tracing::info!(%log_level, "reloaded log level; other keys require a restart");
         }
         Err(error) => tracing::error!(%error, "cannot reload configuration; nothing changed"),
     };
-    let file = match &options.config {
-        Some(path) => ConfigFile::new(path, &options.define),
-        None => environment.config_file(&options.define),
-    };
+    let file = environment.config_file(given, &options.define);
     let result = keepright_server::run(config, file, options.journal.as_deref(), on_hangup);
     // systemd has been notified that the server is stopping, so it must start the next process.
     if let Err(reason @ RunError::CorruptMemory(_)) = &result

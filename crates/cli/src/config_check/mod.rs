@@ -77,14 +77,11 @@ pub fn run(options: &Options, global: &Global) -> ExitCode {
     if options.preflight {
         return preflight::run(options, global);
     }
-    let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
+    let start = Environment::of_process().load_for_start(Some(&options.file), &options.define);
+    let (config, errors, warnings) = match start {
         Ok(config) => {
             let mut warnings = [config.warnings.clone(), config_check::warnings(&config)].concat();
             let mut errors = config_check::errors(&config);
-            // In the image, a start also examines the variables and the volumes.
-            let start =
-                Environment::of_process().load_for_start(Some(&options.file), &options.define);
-            errors.extend(start.err().map(|error| error.to_string()));
             match check_logs(&config) {
                 Ok(found) => warnings.extend(found),
                 Err(error) => errors.push(error.to_string()),

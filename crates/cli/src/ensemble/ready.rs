@@ -60,7 +60,7 @@ pub fn check(address: &Endpoint, options: &QueryOptions) -> Result<ServerStatus>
 
 /// Returns the client address that the environment variables configure.
 fn local_address() -> Result<Endpoint> {
-    let config = Environment::of_process().load(&[])?;
+    let config = Environment::of_process().load(None, &[])?;
     let port = config.client_port.ok_or_else(|| {
         anyhow!("the server has no plaintext port; pass its TLS address and --tls-ca")
     })?;

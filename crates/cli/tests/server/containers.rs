@@ -42,22 +42,49 @@ fn with_admin_server(more: &str) -> (Server, u16) {
 }
 
 #[test]
-fn config_check_rejects_the_variables_that_a_start_in_the_image_rejects() {
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(
-        dir.path().join("zoo.cfg"),
-        "dataDir=data\nclientPort=2181\n",
-    )
-    .unwrap();
-    let variables = [("KEEPRIGHT_IMAGE", "true"), ("ZOO_ENABLE_AUTH", "yes")];
-    let mut check = program(
-        dir.path(),
-        &variables.map(|(name, it)| (name, it.to_owned())),
-    );
-    let output = check.args(["config", "check", "zoo.cfg"]).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stdout);
-    assert!(error.contains("ZOO_ENABLE_AUTH"), "{error}");
-    assert_eq!(output.status.code(), Some(2));
+fn config_check_predicts_both_ways_to_start_the_image() {
+    let digest = "-Dzookeeper.DigestAuthenticationProvider.superDigest=super:c2VjcmV0";
+    for (name, value, myid, expected) in [
+        ("ZOO_MY_ID", "1", None, 0),
+        ("ZOO_MY_ID", "1", Some("1"), 0),
+        ("ZOO_MY_ID", "2", Some("1"), 2),
+        ("JVMFLAGS", digest, Some("1"), 0),
+        ("JVMFLAGS", "-Dzookeeper.tickTime=soon", Some("1"), 2),
+        ("ZOO_ENABLE_AUTH", "yes", Some("1"), 2),
+        ("ZOO_TICK_TIME", "100", Some("1"), 1),
+        ("ZOOKEEPER_TICK_TIME", "100", Some("1"), 1),
+    ] {
+        for start in [&["server"][..], &["server", "--config", "zoo.cfg"]] {
+            let dir = tempfile::tempdir().unwrap();
+            let [port, peer, election] = [(); 3].map(|()| free_port());
+            let text = format!(
+                "dataDir=.\nadmin.enableServer=false\nstandaloneEnabled=false\n\
+                 server.1=127.0.0.1:{peer}:{election};{port}\n"
+            );
+            fs::write(dir.path().join("zoo.cfg"), text).unwrap();
+            if let Some(id) = myid {
+                fs::write(dir.path().join("myid"), id).unwrap();
+            }
+            let variables = [
+                ("KEEPRIGHT_IMAGE", "true".to_owned()),
+                ("ZOO_CONF_DIR", dir.path().display().to_string()),
+                (name, value.to_owned()),
+            ];
+            let mut check = program(dir.path(), &variables);
+            check.args(["config", "check", "--strict", "zoo.cfg"]);
+            let output = check.output().unwrap();
+            assert_eq!(output.status.code(), Some(expected), "{name}: {output:?}");
+
+            let mut command = program(dir.path(), &variables);
+            command.args(start);
+            if expected == 2 {
+                assert_eq!(command.output().unwrap().status.code(), Some(1), "{name}");
+            } else {
+                let mut server = Server::spawn_command(port, command, dir, None);
+                server.wait_until(|server| server.connect().is_ok());
+            }
+        }
+    }
 }
 
 #[test]

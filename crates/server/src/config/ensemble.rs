@@ -112,7 +112,7 @@ impl Parser {
         let found = self.id_in_file(file)?;
         if let Some(given) = self.given_id.filter(|given| *given != found) {
             let problem = format!(
-                "the server id is {given} on the command line, but {found} in {}",
+                "the server id is {given} in ZOO_MY_ID or on the command line, but {found} in {}",
                 file.display()
             );
             return Err(self.error(&problem, "check that dataDir belongs to this server"));

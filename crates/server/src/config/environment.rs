@@ -6,7 +6,7 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::config::ensemble::MY_ID;
-use crate::config::error::{ConfigError, Origin};
+use crate::config::error::{ConfigError, ConfigErrors, Origin};
 use crate::config::image::{self, Review, members, volumes};
 use crate::config::keys::DYNAMIC_FILE;
 use crate::config::parser::Parser;
@@ -81,14 +81,18 @@ impl Environment {
 
     /// Builds the configuration. The `key=value` options of the command line override it.
     ///
+    /// A `given` file replaces all variables, unless it is the `zoo.cfg` in `ZOO_CONF_DIR`. A server
+    /// reads that file anyway, so it makes no difference whether the user names it.
+    ///
     /// # Errors
     /// Fails if a value is invalid, or if a file that a variable names cannot be used.
-    pub fn load(&self, options: &[String]) -> Result<Config, ConfigError> {
-        self.parse(options)?.build()
+    pub fn load(&self, given: Option<&Path>, options: &[String]) -> Result<Config, ConfigError> {
+        let mut parser = self.parse(self.other_file(given), options);
+        parser.examine().map_err(|faults| *faults.first)
     }
 
-    /// Like [`Self::load`], but in the image it also examines what the configuration leaves out.
-    /// A `given` file replaces all variables.
+    /// Like [`Self::load`], but returns all errors, and in the image it also examines what the
+    /// configuration leaves out.
     ///
     /// # Errors
     /// Also fails if a variable, a file or a volume asks for members, ports, data or security that
@@ -97,16 +101,10 @@ impl Environment {
         &self,
         given: Option<&Path>,
         options: &[String],
-    ) -> Result<Config, ConfigError> {
-        let mut parser = match given {
-            Some(file) => {
-                let mut parser = Parser::default();
-                parser.read_all(file, options);
-                without_errors(parser)?
-            }
-            None => self.parse(options)?,
-        };
-        let mut config = parser.build()?;
+    ) -> Result<Config, ConfigErrors> {
+        let given = self.other_file(given);
+        let mut parser = self.parse(given, options);
+        let mut config = parser.examine()?;
         if !self.is_image() {
             return Ok(config);
         }
@@ -117,7 +115,7 @@ impl Environment {
             file: given.or(file.as_deref()),
             instruction_for,
             errors: Vec::new(),
-            warnings: Vec::new(),
+            warnings: config.warnings.clone(),
         };
         let variables = Vec::from_iter(self.settings());
         review.check_members(&variables);
@@ -128,14 +126,17 @@ impl Environment {
             }
         }
         review.check_mounts(&self.mounts);
-        let warnings = review.finish()?;
-        config.warnings.extend(warnings);
+        config.warnings = review.finish()?;
         Ok(config)
     }
 
-    /// Reads all keys, and fails at the first invalid one.
-    fn parse(&self, options: &[String]) -> Result<Parser, ConfigError> {
+    /// Reads all keys. A `given` file replaces the variables.
+    fn parse(&self, given: Option<&Path>, options: &[String]) -> Parser {
         let mut parser = Parser::default();
+        if let Some(file) = given {
+            parser.read_all(file, options);
+            return parser;
+        }
         let file = self.file();
         match &file {
             Some(file) => parser.read_all(file, &[]),
@@ -153,13 +154,19 @@ impl Environment {
         let options = options.iter().map(String::as_str);
         read(&mut parser, "the command line", options);
         parser.origin = Origin::file(file.unwrap_or_else(|| "the environment".into()));
-        without_errors(parser)
+        parser
     }
 
     /// Returns the file that the server rewrites after a reconfiguration.
-    pub fn config_file(&self, options: &[String]) -> ConfigFile {
-        let file = self.file();
+    pub fn config_file(&self, given: Option<&Path>, options: &[String]) -> ConfigFile {
+        let file = given.map(Path::to_owned).or_else(|| self.file());
         file.map_or_else(ConfigFile::absent, |file| ConfigFile::new(&file, options))
+    }
+
+    /// Returns `given`, unless it is the same file as [`Self::file`].
+    fn other_file<'a>(&self, given: Option<&'a Path>) -> Option<&'a Path> {
+        let own = self.file().and_then(|it| it.canonicalize().ok());
+        given.filter(|it| own.is_none() || it.canonicalize().ok() != own)
     }
 
     /// Returns the path of `zoo.cfg`, unless it is certain that there is none.
@@ -264,12 +271,6 @@ fn read<'a>(parser: &mut Parser, source: &str, lines: impl IntoIterator<Item = &
     }
 }
 
-/// Returns the parser, or the first error that it has found.
-fn without_errors(mut parser: Parser) -> Result<Parser, ConfigError> {
-    let first_error = std::mem::take(&mut parser.errors).into_iter().next();
-    first_error.map_or(Ok(parser), Err)
-}
-
 /// Returns whether a variable sets keys, unless there is a configuration file.
 fn sets_keys(name: &str) -> bool {
     [SERVERS, PORT, EXTRA].contains(&name) || KEYS.iter().any(|it| it.0 == name)
@@ -295,7 +296,9 @@ mod tests {
             variables: variables.iter().map(owned).collect(),
             mounts: Vec::new(),
         };
-        environment.load(&[]).map_err(|error| error.to_string())
+        environment
+            .load(None, &[])
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -44,8 +44,7 @@ impl Config {
     pub fn from_options(options: &[String]) -> Result<Self, ConfigError> {
         let mut parser = Parser::default();
         parser.read_options(options);
-        let first = std::mem::take(&mut parser.errors).into_iter().next();
-        first.map_or_else(|| parser.build(), Err)
+        parser.examine().map_err(|faults| *faults.first)
     }
 
     /// Like [`Self::load_with`], but continues after an error in order to find further errors.
@@ -55,15 +54,7 @@ impl Config {
     pub fn examine(file: &Path, options: &[String]) -> Result<Self, ConfigErrors> {
         let mut parser = Parser::default();
         parser.read_all(file, options);
-        let warnings = parser.warnings.clone();
-        let mut errors = std::mem::take(&mut parser.errors).into_iter();
-        // Check combinations of keys only if all lines are valid, to avoid follow-up errors.
-        let config = errors.next().map_or_else(|| parser.build(), Err);
-        config.map_err(|first| ConfigErrors {
-            first: Box::new(first),
-            others: errors.collect(),
-            warnings,
-        })
+        parser.examine()
     }
 }
 
@@ -84,6 +75,19 @@ impl Default for Parser {
 }
 
 impl Parser {
+    /// Returns the configuration, or all errors in the keys that have been read.
+    pub(crate) fn examine(&mut self) -> Result<Config, ConfigErrors> {
+        let warnings = self.warnings.clone();
+        let mut errors = std::mem::take(&mut self.errors).into_iter();
+        // Check combinations of keys only if all lines are valid, to avoid follow-up errors.
+        let config = errors.next().map_or_else(|| self.build(), Err);
+        config.map_err(|first| ConfigErrors {
+            first: Box::new(first),
+            others: errors.collect(),
+            warnings,
+        })
+    }
+
     /// Reads the files and the command-line options.
     pub(crate) fn read_all(&mut self, file: &Path, options: &[String]) {
         let Some(mut properties) = self.read_file(file, "specify the path of a zoo.cfg") else {

@@ -1,7 +1,7 @@
 //! Compares one requested setting with the configuration, and collects the differences.
 
 use crate::config::Config;
-use crate::config::error::{ConfigError, Origin};
+use crate::config::error::{ConfigError, ConfigErrors, Origin};
 use crate::config::keys;
 use crate::config::parser::Parser;
 use std::path::Path;
@@ -49,7 +49,7 @@ pub(crate) struct Review<'a> {
 
 impl Review<'_> {
     /// Returns the warnings, or one error that describes all problems.
-    pub(crate) fn finish(self) -> Result<Vec<String>, ConfigError> {
+    pub(crate) fn finish(self) -> Result<Vec<String>, ConfigErrors> {
         let mut errors = self.errors.into_iter();
         let Some(mut first) = errors.next() else {
             return Ok(self.warnings);
@@ -57,7 +57,11 @@ impl Review<'_> {
         for other in errors {
             first.hint += &format!(". {other}");
         }
-        Err(first)
+        Err(ConfigErrors {
+            first: Box::new(first),
+            others: Vec::new(),
+            warnings: self.warnings,
+        })
     }
 
     /// Records that `source` prevents the start.

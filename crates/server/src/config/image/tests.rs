@@ -53,7 +53,8 @@ impl Container {
     fn start(&self) -> Result<Config, String> {
         let config = self.environment.load_for_start(None, &[]);
         let root = self.root.path().to_str().unwrap();
-        config.map_err(|error| error.to_string().replace(root, "").replace('\\', "/"))
+        let config = config.map_err(|faults| faults.first.to_string());
+        config.map_err(|error| error.replace(root, "").replace('\\', "/"))
     }
 
     #[track_caller]
@@ -178,6 +179,7 @@ fn java_options_are_not_lost_with_an_explicit_file() {
     assert!(
         error
             .unwrap_err()
+            .first
             .hint
             .starts_with("write superUser=ann in")
     );

@@ -445,7 +445,7 @@ fn server_id_on_the_command_line_must_match_the_myid_file() {
     fs::write(dir.path().join("myid"), "1").unwrap();
     assert_eq!(load("1").unwrap().my_id, ServerId(1));
     let error = load("2").unwrap_err().to_string();
-    assert!(error.contains("2 on the command line, but 1 in"), "{error}");
+    assert!(error.contains("on the command line, but 1 in"), "{error}");
 }
 
 #[test]
