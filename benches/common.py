@@ -1,4 +1,4 @@
-"""The options, the load generator, the tables and the preloaded libraries of the benchmarks."""
+"""The options, the load generator, the tables and the helpers in C of the benchmarks."""
 
 import json
 import os
@@ -66,6 +66,13 @@ def cell(values):
     if not values:
         return "-"
     return f"{shown(statistics.median(values))} ({shown(min(values))} to {shown(max(values))})"
+
+
+def build_flush_delayer(directory):
+    """Compile flushes.c, and return the path of the program."""
+    program = Path(directory, "flushes")
+    run("cc", "-O2", "-o", program, Path(__file__).with_name("flushes.c"))
+    return program
 
 
 def build_library(source, directory):

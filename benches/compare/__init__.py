@@ -2,8 +2,7 @@
 
 The standard output is the Markdown for docs/src/operators/performance.md. All ensembles run side by
 side, and each round measures them in another order. A ratio compares results of the same round.
-The benchmark needs Linux, root and a C compiler. The parts that delay flushes need dynamically
-linked programs, so they are omitted for the static binary.
+The benchmark needs Linux, root and a C compiler.
 """
 
 import contextlib
@@ -24,7 +23,7 @@ from benches.common import UsageError, add_program, find_program, print_header, 
 from harness import ROOT, namespaces, packages
 from harness.clients import connected
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
-from harness.process import Program, attempt, output, run
+from harness.process import Program, output, run
 
 from . import chart, mostly_idle, paced, sessions
 from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
@@ -32,8 +31,9 @@ from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
 ZOOKEEPER = "ZooKeeper"
 FLOOR = "floor"
 RATES = [10, 200, 500, 1000, 2000, 5000]
+LOOPBACK_PARTS = ["idle", "ordinary", "clients", "writes", "applications", "pipelined"]
 DELAYED_PARTS = ["zones", "delayed", "sessions"]
-PARTS = ["idle", "ordinary", "clients", "writes", "applications", *DELAYED_PARTS, "pipelined"]
+PARTS = [*LOOPBACK_PARTS, *DELAYED_PARTS]
 PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
 
 
@@ -43,11 +43,11 @@ class System(Ensemble):
     # Each system gets the defaults that suit this machine, unless the user selects the threads.
     THREADS = Ensemble.THREADS if "KEEPRIGHT_CLIENT_THREADS" in os.environ else []
 
-    def __init__(self, name, program, voters, delays):
+    def __init__(self, name, program, voters, wrapper):
         with contextlib.redirect_stdout(None):
             super().__init__(program, voters, PRODUCTION_SETTINGS)
         self.name = name
-        self.delays = delays
+        self.wrapper = wrapper
         self.address = next(PEER_ADDRESSES)
         self.table = f"table ip peers{int(self.address)}"
         rules = [f"ip {field} {self.address} counter accept;" for field in ("daddr", "saddr")]
@@ -59,13 +59,13 @@ class System(Ensemble):
 
     def command(self, config):
         if self.name == ZOOKEEPER:
-            return [*self.delays.wrapper, *zookeeper_command("3.9", "-Xmx1g"), config]
+            return [*self.wrapper, *zookeeper_command("3.9", "-Xmx1g"), config]
         if self.name == FLOOR:
             home = Path(config).parent
             sid = int((home / "myid").read_text())
             arguments = home, sid, self.client_ports[sid], self.address, *self.peer_ports.values()
-            return [*self.delays.wrapper, self.binary, *map(str, arguments)]
-        return [*self.delays.wrapper, *super().command(config)]
+            return [*self.wrapper, self.binary, *map(str, arguments)]
+        return [*self.wrapper, *super().command(config)]
 
     def hosts_by_role(self, turn):
         """Return connect strings. The followers can differ, so they change places in each turn."""
@@ -117,14 +117,25 @@ class Comparison:
         if options.floor:
             program = self.programs[FLOOR] = Path(tempfile.gettempdir(), FLOOR)
             run("cc", "-O2", "-pthread", "-o", program, Path(__file__).with_name("floor.c"))
-        self.systems = self.start(self.programs, 3)
+        self.systems = []
         self.curator = Curator()
 
-    def start(self, names, voters):
-        systems = [System(name, self.programs[name], voters, self.delays) for name in names]
+    def run(self, parts, wrapper):
+        """Measure the selected `parts` on new ensembles, whose commands start with `wrapper`."""
+        if selected := [it for it in parts if it in self.options.only]:
+            with self.running(self.programs, 3, wrapper) as self.systems:
+                self.warm_up()
+                for part in selected:
+                    getattr(self, part)()
+
+    @contextlib.contextmanager
+    def running(self, names, voters, wrapper=()):
+        systems = [System(name, self.programs[name], voters, wrapper) for name in names]
         for system in systems:
             system.wait_serving()
-        return systems
+        yield systems
+        for system in systems:
+            system.kill(*system.processes)
 
     def warm_up(self):
         """Make Java compile the hot code of the clients and of ZooKeeper."""
@@ -141,10 +152,8 @@ class Comparison:
         self.print_header("An idle ensemble")
         self.measure_idle(self.systems)
         for voters in (5, 7):
-            systems = self.start([name for name in self.programs if name != ZOOKEEPER], voters)
-            self.measure_idle(systems)
-            for system in systems:
-                system.kill(*system.processes)
+            with self.running([it for it in self.programs if it != ZOOKEEPER], voters) as systems:
+                self.measure_idle(systems)
 
     def ordinary(self):
         self.measure_rates("On loopback")
@@ -220,7 +229,7 @@ class Comparison:
             self.measure(cases, self.options.seconds)
 
     def pipelined(self):
-        """This part is last, because its large logs and trees cause work in the background."""
+        """This part is the last on loopback, because its large trees cause background work."""
         self.print_header("Pipelined requests")
         loads = ("get:16x100", "set:16x100", "create:16x100")
         self.measure([partial(self.load, load) for load in loads], self.options.seconds)
@@ -321,15 +330,10 @@ class Comparison:
 
 def compare(options):
     comparison = Comparison(options)
-    comparison.warm_up()
-    for part in PARTS:
-        if part in options.only:
-            getattr(comparison, part)()
+    # The wrapper would add its own cost to the results on loopback.
+    comparison.run(LOOPBACK_PARTS, [])
+    comparison.run(DELAYED_PARTS, comparison.delays.wrapper)
     assert not comparison.failures, f"{comparison.failures} cases have failed"
-
-
-def is_static(program):
-    return "=>" not in attempt("ldd", program).stdout
 
 
 def add_arguments(add):
@@ -337,7 +341,7 @@ def add_arguments(add):
     add("--baseline", metavar="PROGRAM", help="also measure this keepright program")
     add("--floor", action="store_true", help="also measure servers that only replicate and flush")
     add("--no-zookeeper", dest="zookeeper", action="store_false", help="omit ZooKeeper")
-    add("--only", nargs="+", choices=PARTS, help="print only these tables")
+    add("--only", nargs="+", choices=PARTS, default=PARTS, help="print only these tables")
     add("--rounds", type=int, default=5, help="the number of rounds (default: 5)")
     add("--seconds", type=int, default=2, help="the duration of a measurement (default: 2)")
     add("--chart", type=Path, default=ROOT / "target/load.svg", help="default: target/load.svg")
@@ -347,20 +351,13 @@ def add_arguments(add):
 def main(options):
     if min(options.rounds, options.seconds) < 1:
         raise UsageError("--rounds and --seconds must be at least 1")
-    if options.floor and not set(options.only or PARTS) <= {"ordinary", "zones"}:
+    if options.floor and not set(options.only) <= {"ordinary", "zones"}:
         raise UsageError("--floor supports only the ordinary load; add --only ordinary")
     if os.geteuid():
         raise UsageError("the benchmark needs root")
     options.short_seconds = max(1, options.seconds // 2)
     options.baseline = options.baseline and find_program(options.baseline)
     options.program = find_program(options.program)
-    static = [it for it in (options.program, options.baseline) if it and is_static(it)]
-    possible = [it for it in PARTS if not (static and it in DELAYED_PARTS)]
-    options.only = options.only or possible
-    if impossible := set(options.only) - set(possible):
-        raise UsageError(
-            f"{static[0]} is static, so its flushes cannot be delayed; omit {impossible}"
-        )
     # The namespace cannot download anything.
     packages.debian("network")
     packages.zookeeper("3.9")

@@ -1,6 +1,6 @@
 """Delays the packets and the flushes of running servers. Use it only in a network namespace.
 
-Many kernels lack netem and dm-delay, so a TUN device and flushes.c add the delays.
+Many kernels lack netem and dm-delay, so a TUN device and benches/flushes.c add the delays.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ import struct
 import time
 from pathlib import Path
 
-from benches.common import build_library
+from benches.common import build_flush_delayer
 from harness.process import sh
 
 # The delay of each packet, so a round trip takes twice as long.
@@ -30,8 +30,7 @@ class Delays:
     def __init__(self, directory):
         self.file = Path(directory, "flush-delay")
         self.file.write_bytes(bytes(8))
-        library = build_library(Path(__file__).with_name("flushes.c"), directory)
-        self.wrapper = ["env", f"LD_PRELOAD={library}", f"FLUSH_DELAY_FILE={self.file}"]
+        self.wrapper = [build_flush_delayer(directory), self.file]
 
         device = open_device("delay")
         sh("""ip link set delay up mtu 65535 txqueuelen 10000

@@ -17,7 +17,7 @@ from collections import namedtuple
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from benches.common import UsageError, add_program, build_library, find_program
+from benches.common import UsageError, add_program, build_flush_delayer, find_program
 from harness import ROOT, namespaces
 from harness.ensemble import zookeeper_command
 from harness.process import run as run_command
@@ -79,8 +79,7 @@ def build_server_tools(program, directory):
         "ZooKeeper": zookeeper_command("3.9", *drivers.JAVA_OPTIONS),
     }
     run_command("cc", "-O2", "-o", directory / "relay", HERE / "relay.c", "-lm")
-    flushes = build_library(HERE.parent / "compare/flushes.c", directory)
-    return Tools(directory, servers, None, directory / "relay", flushes)
+    return Tools(directory, servers, None, directory / "relay", build_flush_delayer(directory))
 
 
 def compare(options, tools, named_plan):

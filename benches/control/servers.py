@@ -80,8 +80,7 @@ class Servers(Ensemble):
     def command(self, config):
         home = Path(config).parent
         inside = self.network.inside(int(Path(home, "myid").read_text()))
-        variables = [f"LD_PRELOAD={self.tools.flushes}", f"FLUSH_DELAY_FILE={home}.disk"]
-        return [*inside, "env", *variables, *self.launcher, config]
+        return [*inside, self.tools.flushes, f"{home}.disk", *self.launcher, config]
 
     def prepare(self):
         """Start the servers with the tree and the links of the plan."""
