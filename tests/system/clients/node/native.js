@@ -40,9 +40,10 @@ async function main() {
     report('the session ends, and its ephemeral with it');
     const other = await connect();
     await other.sync('/');
-    const gone = new Promise((resolve) => other.w_exists('/eph', resolve));
+    const gone = Promise.withResolvers();
+    await other.w_exists('/eph', gone.resolve);
     client.close();
-    assert.strictEqual(await gone, constants.ZOO_DELETED_EVENT);
+    assert.strictEqual(await gone.promise, constants.ZOO_DELETED_EVENT);
     other.close();
     console.log('PASSED');
 }
