@@ -91,7 +91,7 @@ impl Packed {
         let end = varints.length;
         buffer[0] = kind | groups;
         buffer[1..FIXED_BYTES].copy_from_slice(&digest.to_le_bytes());
-        self.bytes = smallvec::from_elem(0, end + name.len() + within.len());
+        self.bytes = SmallVec::from_elem(0, end + name.len() + within.len());
         let mut rest = &mut self.bytes[..];
         for part in [&buffer[count..end], name, &buffer[..count], within] {
             let target;

@@ -145,7 +145,7 @@ impl Model {
             servers: SmallVec::new(),
             log: logs.share(Log::default()),
             protocol: protocols.intern(Record::default()),
-            inboxes: smallvec::from_elem(inboxes.share(Inbox::new()), bounds.servers.into()),
+            inboxes: SmallVec::from_elem(inboxes.share(Inbox::new()), bounds.servers.into()),
             timely: Vec::new(),
             isolated: None,
             is_fault_free: false,
@@ -201,7 +201,7 @@ impl Model {
         let world = World {
             scenario,
             variant,
-            clients: smallvec::from_elem(client, scenario.clients.len()),
+            clients: SmallVec::from_elem(client, scenario.clients.len()),
             ..self.blank.clone()
         };
         match scenario.layer {
