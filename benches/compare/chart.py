@@ -23,4 +23,6 @@ def draw(file, tables):
             chart.set(title=title, xlabel="offered writes per second", ylabel=label, xscale="log")
             chart.set_ylim(bottom=0)
     rows[0][0].legend()
-    figure.savefig(file)
+    # The book includes this file. It is much smaller with text than with the outlines of letters.
+    with packages.load("charts", "matplotlib").rc_context({"svg.fonttype": "none"}):
+        figure.savefig(file)
