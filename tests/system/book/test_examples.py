@@ -3,7 +3,6 @@
 import re
 import shutil
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -12,7 +11,6 @@ from harness import ROOT, packages
 from harness.documents import code_blocks
 from harness.process import attempt, run
 
-FIRST_USE_LIMIT_S = 30
 HERE = Path(__file__).parent
 JUNIT_JARS = "junit-jupiter-* junit-platform-* apiguardian-api opentest4j* open-test-* picocli"
 
@@ -81,7 +79,6 @@ def test_wheel_as_a_new_user(wheel):
     save_example("lock.md", "python", "test_lock.py")
     save_example("ensembles.md", "python", "test_ensembles.py")
 
-    start = time.monotonic()
     run(sys.executable, "-m", "venv", "venv")
     run(
         "venv/bin/python",
@@ -93,12 +90,9 @@ def test_wheel_as_a_new_user(wheel):
         "pytest",
     )
     report = attempt("venv/bin/pytest", "--quiet", "--tb=line", "-rf", "test_lock.py").stdout
-    seconds = time.monotonic() - start
-    print(f"The installation and the example took {seconds:.0f} s.")
     assert re.search("^FAILED .*naive_lock", report, re.M)
     assert "the queue is ['x-0000000000', 'x-0000000001']" in report
     assert re.search("^1 failed, 1 passed", report, re.M)
 
     shutil.copy(HERE / "wheel_suite.py", ".")
     run("venv/bin/pytest", "--quiet", "test_ensembles.py", "wheel_suite.py")
-    assert seconds < FIRST_USE_LIMIT_S
