@@ -84,6 +84,7 @@ where
         let is_urgent = Arc::clone(&snapshots.log.is_urgent);
         let layout = store.layout.clone();
         let codec = store.codec.clone();
+        let disk = store.disk.clone();
         let scrub = Arc::default();
         let shared = Arc::clone(&scrub);
         let committed = Arc::clone(&store.committed);
@@ -94,6 +95,10 @@ where
             worker: Worker::spawn("log", run)?,
             scrubber: None,
             scan: Some(Box::new(move |pace| {
+                // Only a write would otherwise detect that another directory has taken this path.
+                for path in layout.metadata() {
+                    disk.check_pinned(&path)?;
+                }
                 scrub::scan(&layout, &codec, &mut last_retired, pace)
             })),
             scrub,
@@ -167,6 +172,7 @@ where
             tree,
             is_urgent: Arc::clone(&self.is_urgent),
             wake_writer: Box::new(move || drop(queue.send(Vec::new()))),
+            has_failed: false,
         };
         let shared = Arc::clone(&self.scrub);
         self.scrubber = Some(Worker::spawn("scrub", move |stop| {

@@ -62,7 +62,8 @@ pub struct ScrubReport {
     pub repairs: u64,
     /// The corruption that was repaired last.
     pub last_repair: Option<String>,
-    /// The corruption that is not repaired yet.
+    /// The corruption that is not repaired yet, or the error that keeps the scrubber from reading
+    /// the files.
     pub corruption: Option<String>,
 }
 
@@ -127,6 +128,8 @@ pub(crate) struct Scrubber {
     pub(crate) is_urgent: Arc<AtomicBool>,
     /// Makes the log writer take the suspicions.
     pub(crate) wake_writer: Box<dyn Fn() + Send>,
+    /// Whether the last scan ended with an error.
+    pub(crate) has_failed: bool,
 }
 
 impl Scrubber {
@@ -174,8 +177,15 @@ impl Scrubber {
                 *shared.suspicions() = Some(findings);
                 (self.wake_writer)();
             }
-            Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
+            Err(error) => {
+                tracing::warn!(%error, "scrubber cannot read the data directory");
+                // A scan takes no lock, so only a repeated error shows that a restart would fail.
+                if self.has_failed {
+                    shared.report().corruption = Some(error.to_string());
+                }
+            }
         }
+        self.has_failed = !is_complete;
         // This clone of the tree keeps the old version of each znode that changes meanwhile.
         let pace = &mut |bytes| !self.is_urgent.load(Ordering::Relaxed) && pace(bytes);
         if let Some(Err(znode)) = (self.tree)().map(|tree| verify_tree(&tree, pace)) {

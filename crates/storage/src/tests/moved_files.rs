@@ -5,7 +5,9 @@ use super::*;
 use crate::disk::identity;
 use std::assert_matches;
 use std::fs;
+use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 
 /// A running log writer that has reported two saves.
 struct Running {
@@ -155,4 +157,54 @@ fn nothing_is_written_to_a_replaced_data_directory() {
     drop(running);
     let left: Vec<_> = fs::read_dir(layout.snapshots()).unwrap().collect();
     assert!(left.is_empty(), "{left:?}");
+}
+
+/// Waits until the scrubber reports a problem or none, as `is_expected` states. Returns the problem.
+fn scrubbed(running: &Running, is_expected: bool) -> Option<String> {
+    for _ in 0..3000 {
+        let problem = running.writer.scrub_report().unwrap().corruption;
+        if problem.is_some() == is_expected {
+            return problem;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    panic!("the report stays {:?}", running.writer.scrub_report());
+}
+
+#[test]
+fn idle_server_reports_a_directory_until_it_is_put_back() {
+    let substitutes: [fn(&Path, &Path); 4] = [
+        |_, _| {},
+        |_, path| fs::write(path, "").unwrap(),
+        |_, path| fs::create_dir(path).unwrap(),
+        |original, path| {
+            fs::create_dir(path).unwrap();
+            for file in crate::disk::files::list(original).unwrap() {
+                fs::copy(&file, path.join(file.file_name().unwrap())).unwrap();
+            }
+        },
+    ];
+    for substitute in substitutes {
+        for index in 0..2 {
+            let dir = scratch();
+            let layout = layout(&dir);
+            let mut running = Running::on(&layout);
+            let path = &layout.dirs()[index];
+            let original = dir.path().join("original");
+            fs::rename(path, &original).unwrap();
+            substitute(&original, path);
+            let interval = Some(Duration::from_millis(1));
+            let started = (running.writer).start_scrubber(u64::MAX, interval, Box::new(|| None));
+            started.unwrap();
+            let problem = scrubbed(&running, true).unwrap();
+            assert!(problem.contains(path.to_str().unwrap()), "{problem}");
+
+            if path.exists() {
+                fs::rename(path, dir.path().join("substitute")).unwrap();
+            }
+            fs::rename(&original, path).unwrap();
+            scrubbed(&running, false);
+            assert_matches!(running.save(Op::Append(1)), LogEvent::Saved(1));
+        }
+    }
 }

@@ -34,7 +34,7 @@ pub struct AlarmInputs<'a> {
     pub listen_problems: Vec<String>,
     /// The ids under which two processes run.
     pub duplicates: ServerSet,
-    /// The corruption of a file that the scrubber has not repaired yet.
+    /// The corruption of a file that the scrubber has not repaired yet, or its error in reading one.
     pub corrupt_file: Option<String>,
     /// Whether corruption was found in memory.
     pub is_memory_corrupt: bool,
@@ -83,7 +83,7 @@ impl AlarmInputs<'_> {
             raise(AlarmKind::Members, text);
         }
         if let Some(problem) = &self.corrupt_file {
-            let text = format!("a file is corrupt and not repaired yet: {problem}; check the disk");
+            let text = format!("a file is corrupt or unreadable: {problem}; check the disk");
             raise(AlarmKind::Corruption, text);
         }
         if self.is_memory_corrupt {
