@@ -293,6 +293,12 @@ impl StorageError {
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
     }
 
+    /// Returns whether the process lacked descriptors or memory. That proves nothing about the disk.
+    pub(crate) fn is_overload(&self) -> bool {
+        matches!(self, Self::Io { source, .. }
+            if OsError::TooManyFiles.matches(source) || source.kind() == io::ErrorKind::OutOfMemory)
+    }
+
     /// Returns whether the content of a file is corrupt or unreadable. Other errors, such as a lack
     /// of permissions or descriptors, prove nothing about the file.
     pub(crate) fn is_corruption(&self) -> bool {

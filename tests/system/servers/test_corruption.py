@@ -108,14 +108,14 @@ def test_the_scrubber_repairs_the_same_record_on_all_running_servers(servers, tm
     assert_all_show(servers, 30)
 
 
-@pytest.mark.settings("scrub.intervalMs=200")
+@pytest.mark.settings("scrub.bytesPerSecond=0")
 def test_idle_servers_are_not_healthy_without_their_directories(servers):
     servers.wait_serving()
     moves = [(Path(servers.home(it), "version-2"), Path(f"moved-{it}")) for it in servers.ids]
     for folder, elsewhere in moves:
         folder.rename(elsewhere)
     for sid in servers.ids:
-        eventually(lambda: "moved, removed or replaced" in disk(servers, sid), "it has an alarm")
+        eventually(lambda: "removed or replaced" in disk(servers, sid), "it has an alarm", limit=90)
     assert tool(servers, "status", servers.hosts)[0] == 1
     for folder, elsewhere in moves:
         elsewhere.rename(folder)

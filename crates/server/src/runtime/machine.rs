@@ -298,7 +298,7 @@ fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
         listen_problems: (io.network.listen_problem().into_iter())
             .chain(io.port.listen_problems())
             .collect(),
-        corrupt_file: io.log.scrub_report().and_then(|it| it.corruption),
+        corrupt_file: io.log.file_problem(),
         is_memory_corrupt: server.is_memory_corrupt(),
         snapshot_error: io.log.last_snapshot_error(),
         expiries: expiries(server),

@@ -95,7 +95,7 @@ where
             worker: Worker::spawn("log", run)?,
             scrubber: None,
             scan: Some(Box::new(move |pace| {
-                // Only a write would otherwise detect that another directory has taken this path.
+                // The files of another directory would look corrupt.
                 for path in layout.metadata() {
                     disk.check_pinned(&path)?;
                 }
@@ -184,6 +184,13 @@ where
     /// Returns the results of the scrubber, if it runs.
     pub fn scrub_report(&self) -> Option<ScrubReport> {
         self.scrubber.as_ref().map(|_| self.scrub.report().clone())
+    }
+
+    /// Describes a moved directory, or a file that is unreadable or not repaired yet. A restart
+    /// might not find all data meanwhile.
+    pub fn file_problem(&self) -> Option<String> {
+        let moved = self.scrub.moved().clone();
+        moved.or_else(|| self.scrub.report().corruption.clone())
     }
 
     /// States that the history on disk is committed up to `zxid`. The metadata records this within
@@ -381,12 +388,20 @@ fn write_log<P: Payload, C: Codec<P>>(
     P::Snapshot: Send + Sync,
 {
     let mut recorded = Instant::now();
-    let mut marker_checked: Option<Instant> = None;
+    let mut checked: Option<Instant> = None;
     let mut poll = |store: &mut Store<P, C>| {
-        let is_due = marker_checked.is_none_or(|it| it.elapsed() >= IDLE_INTERVAL);
-        if is_due && store.saved().disk_state == DiskState::Intact {
-            marker_checked = Some(Instant::now());
-            remove_initialize_marker(store);
+        if checked.is_none_or(|it| it.elapsed() >= IDLE_INTERVAL) {
+            let moved = store.metadata.ensure_not_replaced(&store.disk).err();
+            let moved = moved.filter(|it| !it.is_overload());
+            *scrub.moved() = moved.map(|it| it.to_string());
+            if store.saved().disk_state == DiskState::Intact {
+                checked = Some(Instant::now());
+                remove_initialize_marker(store);
+            }
+        }
+        // The alarm should end soon after the operator has put the directory back.
+        if scrub.moved().is_some() {
+            return IDLE_INTERVAL;
         }
         space.as_mut().map_or(Duration::MAX, |monitor| {
             check_space(store, monitor, snapshots);

@@ -73,6 +73,8 @@ pub(crate) struct Shared {
     report: Mutex<ScrubReport>,
     /// The findings that the log writer has not taken yet.
     suspicions: Mutex<Option<Findings>>,
+    /// The error at which the next write would stop the server, because its directory was moved.
+    moved: Mutex<Option<String>>,
     /// The first corruption that was found in the tree.
     pub(crate) corruption: OnceLock<String>,
 }
@@ -80,6 +82,10 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn report(&self) -> MutexGuard<'_, ScrubReport> {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn moved(&self) -> MutexGuard<'_, Option<String>> {
+        self.moved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn suspicions(&self) -> MutexGuard<'_, Option<Findings>> {
@@ -128,7 +134,7 @@ pub(crate) struct Scrubber {
     pub(crate) is_urgent: Arc<AtomicBool>,
     /// Makes the log writer take the suspicions.
     pub(crate) wake_writer: Box<dyn Fn() + Send>,
-    /// Whether the last scan ended with an error.
+    /// Whether the disk has caused an error since the last complete scan.
     pub(crate) has_failed: bool,
 }
 
@@ -155,13 +161,14 @@ impl Scrubber {
                 }
                 true
             });
-            let is_failing = shared.report().corruption.is_some();
+            // A failed scan starts no repair, and its alarm should end soon after its cause.
+            let is_failing = !self.has_failed && shared.report().corruption.is_some();
             let shortest = if is_failing { RETRY_PAUSE } else { MIN_PAUSE };
             pause = (duration * PAUSE_FACTOR).clamp(shortest, MAX_PAUSE);
         }
     }
 
-    fn pass(&mut self, shared: &Shared, pace: Pace<'_>) {
+    pub(crate) fn pass(&mut self, shared: &Shared, pace: Pace<'_>) {
         let findings = (self.scan)(&mut |bytes| {
             shared.report().bytes += bytes as u64;
             pace(bytes)
@@ -170,6 +177,7 @@ impl Scrubber {
             return;
         }
         let is_complete = findings.is_ok();
+        self.has_failed &= !is_complete;
         match findings {
             // A purge may have removed a file whose repair has failed.
             Ok(findings) if findings.is_empty() => shared.report().corruption = None,
@@ -180,12 +188,11 @@ impl Scrubber {
             Err(error) => {
                 tracing::warn!(%error, "scrubber cannot read the data directory");
                 // A scan takes no lock, so only a repeated error shows that a restart would fail.
-                if self.has_failed {
+                if !error.is_overload() && std::mem::replace(&mut self.has_failed, true) {
                     shared.report().corruption = Some(error.to_string());
                 }
             }
         }
-        self.has_failed = !is_complete;
         // This clone of the tree keeps the old version of each znode that changes meanwhile.
         let pace = &mut |bytes| !self.is_urgent.load(Ordering::Relaxed) && pace(bytes);
         if let Some(Err(znode)) = (self.tree)().map(|tree| verify_tree(&tree, pace)) {

@@ -208,3 +208,38 @@ fn idle_server_reports_a_directory_until_it_is_put_back() {
         }
     }
 }
+
+#[test]
+fn scrubber_reports_repeated_errors_unless_the_process_is_overloaded() {
+    use crate::scrub::{Scrubber, Shared};
+    use keepright_platform::errors::OsError;
+    use std::io::{Error, ErrorKind};
+
+    let errors: [(fn() -> Error, bool); 4] = [
+        (|| OsError::Device.into(), true),
+        (|| ErrorKind::PermissionDenied.into(), true),
+        (|| OsError::TooManyFiles.into(), false),
+        (|| ErrorKind::OutOfMemory.into(), false),
+    ];
+    for (error, is_reported) in errors {
+        let mut scrubber = Scrubber {
+            bytes_per_second: std::num::NonZeroU64::MAX,
+            interval: None,
+            scan: Box::new(move |_| Err(StorageError::io("read", Path::new("log.1"))(error()))),
+            tree: Box::new(|| None),
+            is_urgent: Default::default(),
+            wake_writer: Box::new(|| {}),
+            has_failed: false,
+        };
+        let shared = Shared::default();
+        for expected in [false, is_reported, is_reported] {
+            scrubber.pass(&shared, &mut |_| true);
+            assert_eq!(
+                shared.report().corruption.is_some(),
+                expected,
+                "{}",
+                error()
+            );
+        }
+    }
+}

@@ -34,7 +34,7 @@ pub struct AlarmInputs<'a> {
     pub listen_problems: Vec<String>,
     /// The ids under which two processes run.
     pub duplicates: ServerSet,
-    /// The corruption of a file that the scrubber has not repaired yet, or its error in reading one.
+    /// A moved directory, or a file that is unreadable or not repaired yet.
     pub corrupt_file: Option<String>,
     /// Whether corruption was found in memory.
     pub is_memory_corrupt: bool,
