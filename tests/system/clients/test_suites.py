@@ -154,7 +154,7 @@ def test_rust(replace_java, name, version):
 
 
 def test_rust_zookeeper_client():
-    source = crate("zookeeper-client", "0.11.2")
+    source = crate("zookeeper-client", "0.11.3")
     # The suite starts containers through an unpublished crate. Ours starts keepright instead.
     with open(source / "Cargo.toml", "a") as manifest:
         manifest.write(f'\n[dev-dependencies.testcontainers]\npath = "{HERE}/containers"\n')
