@@ -107,16 +107,18 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         assert 120 < count < 135
 
         epoch = latest_epoch(servers)
-        lost = set()
+        rejected, lost = set(), set()
 
         def try_to_write(number):
-            writes = (set_data(f"/{(6 * number + it) % count}", value) for it in range(6))
+            steps = iter(range(6))
+            writes = (set_data(f"/{(6 * number + it) % count}", value) for it in steps)
             try:
                 # A server whose memory is nearly full refuses large values for a moment.
                 return pipeline(servers.host(number % 3 + 1), writes, window=1) == 6
             except ConnectionError:
                 servers.check_alive()
-                lost.add(number % 3 + 1)
+                is_in_handshake = next(steps, None) == 0
+                (rejected if is_in_handshake else lost).add(number % 3 + 1)
                 return False
 
         def write(number):
@@ -128,6 +130,9 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         # snapshot. Nothing else may close a connection.
         for sid in lost:
             assert latest_epoch(servers) > epoch or "replaced by a snapshot" in servers.log(sid)
+        # A shorter stall can end a serving period, and with it the handshakes in flight.
+        for sid in rejected:
+            assert "serving=false" in servers.log(sid).partition("serving=true")[2]
         assert servers.take_peak() < 0.9 * 256
         # A server that kept the memory of replaced values could refuse large writes permanently.
         is_released = lambda: max(map(servers.used_bytes, servers.ids)) < 128 * MIB
