@@ -5,6 +5,7 @@ difference has disappeared or its id is not listed. test_responses.py searches f
 """
 
 import socket
+import time
 import tomllib
 
 import pytest
@@ -55,10 +56,21 @@ def a_create_below_limits_that_cannot_be_read(server):
     return server.ask(ANONYMOUS, create("/odd/a"))[0]
 
 
+def ping_until_closed(server):
+    """Return "closed", or the error code of the last of many pings.
+
+    ZooKeeper may still respond to a ping between an error and the close that follows it.
+    """
+    for _ in range(50):
+        if (response := server.ask(ANONYMOUS, (Op.PING, b""))) == "closed":
+            return response
+        time.sleep(0.1)
+    return response[0]
+
+
 def after_an_unknown_request(server):
     server.ask(ANONYMOUS, (UNKNOWN, b""))
-    response = server.ask(ANONYMOUS, (Op.PING, b""))
-    return response if response == "closed" else response[0]
+    return ping_until_closed(server)
 
 
 def a_request_above_the_limit_in_the_file(server):
@@ -68,7 +80,7 @@ def a_request_above_the_limit_in_the_file(server):
 
 def an_operation_of_clickhouse_keeper(server):
     error, _ = server.ask(ANONYMOUS, (FILTERED_LIST, text("/") + b"\0\0"))
-    server.ask(ANONYMOUS, (Op.PING, b""))  # The connection may be closed.
+    ping_until_closed(server)  # The next case needs an open connection.
     return error
 
 
