@@ -85,7 +85,10 @@ const PACKAGES: Inputs = Suite(&[
 ]);
 
 const TIMING: Inputs = Benchmarks(&["tests/system", "tests/versions"]);
-const CONTROL: Inputs = Benchmarks(&["tests/system/clients/rust", "spec/known-failures.toml"]);
+/// The rounds of the comparison do not depend on the known failures, but its verdict does.
+const CONTROL_ROUNDS: Inputs = Benchmarks(&[RUST_CLIENT]);
+const CONTROL: Inputs = Benchmarks(&[RUST_CLIENT, "spec/known-failures.toml"]);
+const RUST_CLIENT: &str = "tests/system/clients/rust";
 
 /// Four sequences of steps keep two cores busy. Two of them run suites, which often wait. The other
 /// two only compute, and mostly use the remaining time.
@@ -217,10 +220,14 @@ fn record(sh: &Shell, options: &Options, name: &str) -> Result<PathBuf> {
         .context("no such step")?;
     // The record of a build must not outlive its programs.
     match inputs {
-        ServerSources => return Ok(built_server(sh)?.join("passed")),
-        Sources => return Ok(built_programs(sh)?.join("passed")),
-        _ => {}
+        ServerSources => Ok(built_server(sh)?.join("passed")),
+        Sources => Ok(built_programs(sh)?.join("passed")),
+        _ => cache_entry(sh, options, name, *inputs),
     }
+}
+
+/// Returns a path in the cache that changes with the `inputs`.
+fn cache_entry(sh: &Shell, options: &Options, name: &str, inputs: Inputs) -> Result<PathBuf> {
     let mut more = inputs.commands().concat() + include_str!("../tools.rs");
     // Two builds of the same sources have different profiles, so they are different programs.
     for name in inputs.programs() {

@@ -1,7 +1,7 @@
 //! The steps that measure pauses, which other suites would disturb.
 
 use super::suites::pytest;
-use super::{SERVER, program, record};
+use super::{CONTROL_ROUNDS, SERVER, cache_entry, program};
 use crate::steps::Options;
 use crate::tools;
 use anyhow::Result;
@@ -19,7 +19,7 @@ pub fn control(sh: &Shell, options: &Options) -> Result<()> {
     let server = program(sh, options, SERVER)?;
     let checker = program(sh, options, "check-server")?;
     // The benchmark reuses the rounds that it finds, so they must belong to these programs.
-    let results = record(sh, options, "control")?.with_extension("rounds");
+    let results = cache_entry(sh, options, "rounds", CONTROL_ROUNDS)?;
     let [server, checker, results] = [&server, &checker, &results].map(|it| it.to_string_lossy());
     tools::bench(
         sh,
