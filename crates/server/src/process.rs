@@ -322,7 +322,8 @@ async fn run_loop(
     }
     drop(server);
     match exit {
-        Exit::Stop => Ok(()),
+        // The log writer has exited, after a last flush and a last check of its files.
+        Exit::Stop => driver::last_failure(&mut log_events),
         Exit::Restart(problem) => Err(RunError::CorruptMemory(problem)),
     }
 }

@@ -124,6 +124,16 @@ pub(crate) async fn run(
     }
 }
 
+/// Returns the failure that the log writer has reported after the end of [`run`], if there is one.
+pub(crate) fn last_failure(events: &mut UnboundedReceiver<TimedLogEvent>) -> Result<(), RunError> {
+    while let Ok((_, event)) = events.try_recv() {
+        if let LogEvent::Failed(error) = event {
+            return Err(RunError::Storage(error));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the function through which a log writer reports to [`run`].
 pub(crate) fn report_to(events: UnboundedSender<TimedLogEvent>) -> impl FnMut(LogEvent) {
     // The receiver is dropped only during shutdown.
