@@ -22,7 +22,7 @@ from harness.corruption import (
     value,
 )
 from harness.ensemble import Ensemble
-from harness.process import eventually
+from harness.process import LIMIT, eventually
 
 pytestmark = pytest.mark.quick
 
@@ -125,15 +125,44 @@ def test_idle_servers_are_not_healthy_without_their_directories(servers):
 
 
 @pytest.mark.settings("scrub.bytesPerSecond=0")
-def test_all_servers_rewrite_their_deleted_open_logs(servers):
+@pytest.mark.parametrize("is_idle", [False, True], ids=["writing", "idle"])
+@pytest.mark.parametrize(
+    "command",
+    ["rm {files}/log.* {files}/snap*", "rm {files}/*", "cp {copy}/* {files}", "truncate -s0 {log}"],
+    ids=["no-logs", "no-files", "old-files", "empty-log"],
+)
+def test_all_servers_rewrite_the_files_that_a_command_has_changed(servers, command, is_idle):
+    servers.wait_serving()
+    assert_all_show(servers, 0)
+    folders = {sid: Path(servers.home(sid), "version-2") for sid in servers.ids}
+    for sid, folder in folders.items():
+        shutil.copytree(folder, f"copy-{sid}")
     fill(servers, 30)
-    for sid in servers.ids:
-        for path in files(servers, sid, "snapshot") + files(servers, sid, "log"):
-            path.unlink()
-    assert_all_show(servers, 30)  # A new session is a write.
+    for sid, folder in folders.items():
+        log = files(servers, sid, "log")[-1]
+        line = command.format(files=folder, copy=f"copy-{sid}", log=log)
+        subprocess.run(line, shell=True, check=True)
+
+    def is_rewritten(sid):
+        return "scrubber repaired corruption" in servers.log(sid)
+
+    if is_idle:
+        eventually(lambda: all(map(is_rewritten, servers.ids)), "all servers repair", limit=90)
+    else:
+        assert_all_show(servers, 30)  # A new session is a write.
     servers.kill(*servers.ids)
     servers.start_all()
     assert_all_show(servers, 30)
+
+
+def test_a_server_that_stops_without_its_directory_reports_a_failure(servers):
+    fill(servers, 3)
+    follower = next(it for it in servers.ids if it != servers.wait_serving())
+    Path(servers.home(follower), "version-2").rename("moved")
+    process = servers.processes.pop(follower)
+    process.terminate()
+    assert process.wait(LIMIT) != 0
+    assert "removed or replaced" in servers.log(follower)
 
 
 @pytest.mark.settings("snapCount=20")

@@ -84,3 +84,13 @@ pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
     }
     false
 }
+
+/// Tries to keep reads of an open file from updating its access time, which costs a write to the
+/// journal. Only Linux supports this, and only for the owner of the file.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub fn skip_access_times(file: &File) {
+    #[cfg(target_os = "linux")]
+    if let Ok(flags) = rustix::fs::fcntl_getfl(file) {
+        let _ = rustix::fs::fcntl_setfl(file, flags | rustix::fs::OFlags::NOATIME);
+    }
+}

@@ -9,9 +9,9 @@ use crate::disk::identity::ensure_same_file;
 use crate::disk::zstd;
 use crate::error::StorageError;
 use keepright_platform::errors::OsError;
-use keepright_platform::fs::{FileExt, FileId, set_direct_io};
+use keepright_platform::fs::{FileExt, FileId, set_direct_io, skip_access_times};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -52,7 +52,8 @@ impl OpenFile {
     /// Opens an existing file.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         in_memory!(|memory| memory.read(path).map(|_| Self::default()));
-        File::options().write(true).open(path).map(Self::from)
+        let opened = File::options().read(true).write(true).open(path);
+        opened.inspect(skip_access_times).map(Self::from)
     }
 
     /// Returns the descriptor.
@@ -76,6 +77,27 @@ impl OpenFile {
             }
             result => result,
         }
+    }
+
+    /// Returns whether the file is known to have fewer than `length` bytes.
+    pub(crate) fn is_shorter_than(&self, length: u64) -> bool {
+        // `File::metadata` would also read the timestamps, which makes the next flush slower.
+        let end = self.file().and_then(|mut it| it.seek(SeekFrom::End(0)));
+        end.is_ok_and(|end| end < length)
+    }
+
+    /// Returns whether the file is known not to start with `expected`.
+    pub(crate) fn differs_from(&self, expected: &[u8]) -> bool {
+        let mut found = vec![0; expected.len()];
+        let mut count = 0;
+        while count < found.len() {
+            match (self.file()).and_then(|it| it.read_at(&mut found[count..], count as u64)) {
+                Ok(0) => return true,
+                Ok(more) => count += more,
+                Err(_) => return false,
+            }
+        }
+        found != expected
     }
 
     /// Fails if `path` no longer refers to this file.

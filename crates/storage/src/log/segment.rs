@@ -76,6 +76,11 @@ impl Segment {
         Ok(segment)
     }
 
+    /// Returns whether another process has shortened the file. The next write would hide that.
+    pub(crate) fn is_shortened(&self) -> bool {
+        self.file.is_shorter_than(self.length.max(self.allocated))
+    }
+
     /// Writes `bytes` after the last record without flushing them.
     pub(crate) fn append(&mut self, disk: &Disk, bytes: &[u8]) -> Result<(), StorageError> {
         let end = self.length + bytes.len() as u64;

@@ -73,8 +73,8 @@ pub(crate) struct Store<P: Payload, C> {
     /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
-    /// Whether the open log was deleted. No save may be reported until the files are rewritten.
-    pub(crate) has_lost_log: bool,
+    /// Whether another process has deleted or shortened the open log.
+    is_log_corrupt: bool,
     /// Encoded records that are not yet written to the file.
     buffer: Vec<u8>,
     /// A new snapshot of the history that [`Self::snapshot_due`] has not yet returned.
@@ -113,7 +113,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             prepared_snapshot: None,
             committed: Arc::default(),
             log: None,
-            has_lost_log: false,
+            is_log_corrupt: false,
             buffer: Vec::new(),
             snapshot_due: None,
             outdated: None,
@@ -281,7 +281,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Makes all applied saves durable, unless it sets [`Self::has_lost_log`].
+    /// Makes all applied saves durable, unless the files [need a rewrite](Self::needs_rewrite).
     pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
         self.flush_log().or_else(|error| self.on_log_error(error))
     }
@@ -310,16 +310,16 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.metadata.advance(&self.disk, self.end)
     }
 
-    /// Sets [`Self::has_lost_log`] if the open log was deleted, and returns any other error. If the
+    /// Requests a rewrite if the open log was deleted, and returns any other error. If the
     /// log, the metadata or a directory was *replaced*, the new files must stay as they are.
     fn on_log_error(&mut self, error: StorageError) -> Result<(), StorageError> {
-        let is_deleted = |log: &mut Segment| matches!(&error, StorageError::Moved { path } if *path == log.path && !files::exists(path));
-        let Some(log) = self.log.take_if(is_deleted) else {
+        let is_deleted = |log: &Segment| matches!(&error, StorageError::Moved { path } if *path == log.path && !files::exists(path));
+        if !self.log.as_ref().is_some_and(is_deleted) {
             return Err(error);
-        };
+        }
         self.metadata.ensure_not_replaced(&self.disk)?;
-        tracing::error!(path = %log.path.display(), "open log was deleted; rewriting it from memory");
-        self.has_lost_log = true;
+        self.log = None;
+        self.is_log_corrupt = true;
         self.buffer.clear();
         let next = Metadata {
             end: self.end,
@@ -328,8 +328,31 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.metadata.commit(&self.disk, next)
     }
 
-    /// Checks that the open log is still in its directory, as a flush does after a write.
-    pub(crate) fn check_log(&mut self) -> Result<(), StorageError> {
+    /// Returns whether another process has deleted or overwritten an open file. No save may then be
+    /// reported until the files are [rewritten](crate::scrub::rewrite_corrupt_files).
+    pub(crate) fn needs_rewrite(&self) -> bool {
+        // Until the peers have repaired the history, the files have records that memory lacks.
+        (self.is_log_corrupt || self.metadata.is_corrupt) && self.saved.corruption.is_none()
+    }
+
+    /// Resets [`Self::needs_rewrite`] before a repair.
+    pub(crate) fn begin_rewrite(&mut self) {
+        self.is_log_corrupt = false;
+        self.metadata.is_corrupt = false;
+    }
+
+    /// Checks all open files without a write to them. Fails if one was replaced, and otherwise
+    /// updates [`Self::needs_rewrite`].
+    pub(crate) fn check_files(&mut self) -> Result<(), StorageError> {
+        self.metadata.ensure_not_replaced(&self.disk)?;
+        self.check_log()?;
+        self.metadata.check_copies();
+        Ok(())
+    }
+
+    /// Checks the open log, as a write and its flush do.
+    fn check_log(&mut self) -> Result<(), StorageError> {
+        self.is_log_corrupt |= self.log.as_ref().is_some_and(Segment::is_shortened);
         let checked = self
             .log
             .iter()
@@ -398,6 +421,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if let Some(log) = &mut self.log
             && !self.buffer.is_empty()
         {
+            self.is_log_corrupt |= log.is_shortened();
             log.append(&self.disk, &self.buffer)?;
             self.written_bytes += self.buffer.len() as u64;
             self.buffer.clear();

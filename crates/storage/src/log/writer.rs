@@ -15,7 +15,7 @@ use crate::log::store::Store;
 use crate::metrics::Distribution;
 use crate::retention::Start;
 use crate::retention::purge::{free_space, purge_all};
-use crate::scrub::{self, CurrentTree, Repair, Scan, ScrubReport, Scrubber, rewrite_lost_log};
+use crate::scrub::{self, CurrentTree, Repair, Scan, ScrubReport, Scrubber, rewrite_corrupt_files};
 use crate::snapshots::{OnPurged, SnapshotWriter, Status};
 use crate::worker::Worker;
 use keepright_types::Zxid;
@@ -268,7 +268,7 @@ where
 
 /// Waits for the next saves. Returns `None` when the queue is closed. Commits the durable end
 /// if no save arrives for a while. Before each wait it calls `poll`, which returns the time after
-/// which it must be called again.
+/// which it must be called again. Returns no saves if the files need a repair.
 fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
@@ -277,6 +277,9 @@ fn next<P: Payload, C: Codec<P>>(
     let mut is_recorded = false;
     loop {
         let until_poll = poll(store);
+        if store.needs_rewrite() && store.check_files().is_ok() {
+            return Some(Vec::new());
+        }
         let timeout = if is_recorded {
             until_poll
         } else {
@@ -286,6 +289,8 @@ fn next<P: Payload, C: Codec<P>>(
             Ok(save) => return Some(save),
             Err(RecvTimeoutError::Disconnected) => return None,
             Err(RecvTimeoutError::Timeout) if is_recorded => {}
+            // Files that have replaced the open ones must stay as they are.
+            Err(RecvTimeoutError::Timeout) if store.check_files().is_err() => {}
             Err(RecvTimeoutError::Timeout) => log_end_failure(store.commit_end()),
         }
         // The last transactions may still become committed.
@@ -391,7 +396,7 @@ fn write_log<P: Payload, C: Codec<P>>(
     let mut checked: Option<Instant> = None;
     let mut poll = |store: &mut Store<P, C>| {
         if checked.is_none_or(|it| it.elapsed() >= IDLE_INTERVAL) {
-            let moved = store.metadata.ensure_not_replaced(&store.disk).err();
+            let moved = store.check_files().err();
             let moved = moved.filter(|it| !it.is_overload());
             *scrub.moved() = moved.map(|it| it.to_string());
             if store.saved().disk_state == DiskState::Intact {
@@ -459,9 +464,9 @@ fn write_log<P: Payload, C: Codec<P>>(
             snapshots.run(Box::new(move || repair.run(&scrub)));
         }
     }
-    let checked = store.check_log();
+    let checked = store.check_files();
     if let Err(error) =
-        checked.and_then(|()| rewrite_lost_log(store, scrub, &mut || snapshots.wait()))
+        checked.and_then(|()| rewrite_corrupt_files(store, scrub, &mut || snapshots.wait()))
     {
         return report(LogEvent::Failed(error));
     }
@@ -478,10 +483,10 @@ pub(crate) fn write_group<P: Payload, C: Codec<P>>(
     report: impl FnOnce(usize),
 ) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
     let count = store.save_all(saves, &mut wait_for_snapshots)?;
-    rewrite_lost_log(store, scrub, &mut wait_for_snapshots)?;
+    rewrite_corrupt_files(store, scrub, &mut wait_for_snapshots)?;
     report(count);
     let due = store.snapshot_due()?;
-    rewrite_lost_log(store, scrub, &mut wait_for_snapshots)?;
+    rewrite_corrupt_files(store, scrub, &mut wait_for_snapshots)?;
     Ok(due)
 }
 

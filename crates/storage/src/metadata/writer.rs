@@ -29,6 +29,11 @@ pub(crate) struct MetadataFile {
     /// The copy whose last write has failed. It may be torn, so it must be written before the
     /// other.
     failed: Option<usize>,
+    /// The text that each copy must have. It is empty if that text is unknown.
+    written: [Vec<u8>; 2],
+    /// Whether another process has changed or deleted a copy. A command that does this usually
+    /// changes the other files too, so the log writer then checks all of them.
+    pub(crate) is_corrupt: bool,
 }
 
 impl MetadataFile {
@@ -81,6 +86,8 @@ impl MetadataFile {
             files: Default::default(),
             are_copies_equal: true,
             failed: None,
+            written: Default::default(),
+            is_corrupt: false,
         };
         let order = [first, 1 - first];
         if file.paths.iter().any(|path| files::exists(path)) {
@@ -114,6 +121,23 @@ impl MetadataFile {
             }
         }
         Ok(())
+    }
+
+    /// Sets [`Self::is_corrupt`] if a copy is missing, or differs from its last write.
+    pub(crate) fn check_copies(&mut self) {
+        self.check_copy(WITH_LOGS);
+        self.check_copy(WITH_SNAPSHOTS);
+    }
+
+    /// Like [`Self::check_copies`], but for one copy. The next write would hide the change.
+    fn check_copy(&mut self, index: usize) {
+        let file = &self.files[index];
+        let written = &self.written[index];
+        let is_gone = || {
+            let found = file.ensure_at(&self.paths[index]);
+            matches!(found, Err(StorageError::Moved { .. }))
+        };
+        self.is_corrupt |= !written.is_empty() && (is_gone() || file.differs_from(written));
     }
 
     /// Makes `next` durable in both copies.
@@ -168,12 +192,12 @@ impl MetadataFile {
         self.content.end = end;
         self.are_copies_equal = false;
         let head = encode_head(end, &self.body);
-        disk.write_at(
-            &self.files[WITH_LOGS],
-            &self.paths[WITH_LOGS],
-            0,
-            head.as_bytes(),
-        )
+        let file = &self.files[WITH_LOGS];
+        let written = std::mem::take(&mut self.written[WITH_LOGS]);
+        self.is_corrupt |= file.differs_from(&written);
+        disk.write_at(file, &self.paths[WITH_LOGS], 0, head.as_bytes())?;
+        self.written[WITH_LOGS] = (head + &self.body).into_bytes();
+        Ok(())
     }
 
     /// Makes the last [`Self::advance`] durable in one copy.
@@ -223,12 +247,15 @@ impl MetadataFile {
         index: usize,
         others: &[(PathBuf, Vec<u8>)],
     ) -> Result<(), StorageError> {
+        self.check_copy(index);
         self.failed = Some(index);
+        self.written[index].clear();
         let path = &self.paths[index];
         if let Some(file) =
             disk.overwrite_unflushed(path, &self.files[index], &self.encode(disk))?
         {
             self.files[index] = file;
+            self.written[index] = self.text();
             disk.overwrite_and_flush(others, Some((&self.files[index], path)))?;
         } else {
             self.replace_copies(disk, &[index])?;
@@ -246,12 +273,17 @@ impl MetadataFile {
         for &index in indices {
             let path = &self.paths[index];
             self.files[index] = OpenFile::open(path).map_err(StorageError::io("open", path))?;
+            self.written[index] = self.text();
         }
         Ok(())
     }
 
+    fn text(&self) -> Vec<u8> {
+        (encode_head(self.content.end, &self.body) + &self.body).into_bytes()
+    }
+
     fn encode(&self, disk: &Disk) -> Vec<u8> {
-        let mut bytes = (encode_head(self.content.end, &self.body) + &self.body).into_bytes();
+        let mut bytes = self.text();
         bytes.resize(bytes.len().next_multiple_of(disk.limits.metadata_bytes), 0);
         bytes
     }

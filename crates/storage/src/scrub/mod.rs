@@ -16,7 +16,7 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use repair::{Repair, rewrite_lost_log};
+pub(crate) use repair::{Repair, rewrite_corrupt_files};
 pub(crate) use scan::{Findings, scan};
 
 use crate::error::StorageError;

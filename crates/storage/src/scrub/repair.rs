@@ -8,7 +8,7 @@ use super::Shared;
 use super::scan::{Findings, metadata_problems, scan_history, verify_snapshot};
 use crate::directory::aside::{copy_aside, set_aside};
 use crate::directory::layout::Layout;
-use crate::disk::Disk;
+use crate::disk::{Disk, files};
 use crate::error::StorageError;
 use crate::log::format::{Codec, Predecessor, append_record};
 use crate::log::log_reader::end_of;
@@ -16,30 +16,68 @@ use crate::log::store::Store;
 use crate::metadata::Metadata;
 use crate::recovery::replay::Replay;
 use crate::snapshots;
+use keepright_platform::fs::change_time;
 use keepright_types::Zxid;
 use keepright_zab::{History, Payload};
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
-/// The number of attempts after the loss of the open log. The command that has deleted the log may
-/// still be deleting other files.
+/// The number of attempts to rewrite corrupt files. The command that has changed them may continue
+/// after a pause.
 const MAX_ATTEMPTS: usize = 3;
+/// That command counts as finished when no file has changed for this time.
+const QUIET_TIME: Duration = Duration::from_millis(250);
+/// The longest wait for that command, as a multiple of [`QUIET_TIME`].
+const MAX_QUIET_CHECKS: usize = 120;
 
-/// If the open log was deleted, writes it and all other missing files again. The log writer runs
-/// this repair itself, because it must not report a save that recovery would not find.
-pub(crate) fn rewrite_lost_log<P: Payload, C: Codec<P>>(
+/// If another process has deleted or overwritten an open file, writes all corrupt files again. The
+/// log writer runs this repair itself, because it must not report a save that recovery would not
+/// find.
+pub(crate) fn rewrite_corrupt_files<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     shared: &Shared,
     wait_for_snapshots: &mut dyn FnMut(),
 ) -> Result<(), StorageError> {
-    if !std::mem::take(&mut store.has_lost_log) {
+    if !store.needs_rewrite() {
         return Ok(());
     }
+    tracing::error!(
+        data_dir = %store.layout.data_dir.display(),
+        hint = "stop the server before you change its files",
+        "open files were deleted or overwritten; rewriting them from memory"
+    );
     wait_for_snapshots();
     let mut attempt = || {
-        Repair::new(store, Findings::default()).try_run(shared)?;
-        repair_metadata(store, shared)
+        wait_until_unchanged(&store.layout);
+        repair_metadata(store, shared)?;
+        // That check accepts a copy with an earlier durable end, which this also corrects.
+        store.metadata.rewrite(&store.layout, &store.disk)?;
+        store.begin_rewrite();
+        Repair::new(store, Findings::default()).try_run(shared)
     };
     (1..MAX_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+}
+
+/// Waits until no other process changes the files. A command such as `cp` could otherwise overwrite
+/// a log just after its repair, when it is no longer open.
+fn wait_until_unchanged(layout: &Layout) {
+    let versions = || {
+        let dirs = layout.dirs();
+        let paths = dirs.iter().flat_map(|dir| files::list(dir)).flatten();
+        BTreeMap::from_iter(paths.filter_map(|path| {
+            let file = path.metadata().ok()?;
+            Some((path, (file.len(), change_time(&file))))
+        }))
+    };
+    let mut last = versions();
+    for _ in 0..MAX_QUIET_CHECKS {
+        std::thread::sleep(QUIET_TIME);
+        let before = std::mem::replace(&mut last, versions());
+        if before == last {
+            break;
+        }
+    }
 }
 
 fn repair_metadata<P: Payload, C>(

@@ -1,11 +1,13 @@
-//! Tests of files and directories that are moved, removed or replaced while a server runs. The
-//! server must not report a save that recovery would not find.
+//! Tests of files and directories that are moved, removed, replaced or overwritten while a server
+//! runs. The server must not report a save that recovery would not find.
 
 use super::*;
-use crate::disk::identity;
+use crate::directory::layout::file_name;
+use crate::disk::{files, identity};
 use std::assert_matches;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -40,6 +42,17 @@ impl Running {
         let save = self.script.step(op);
         self.writer.save(save);
         self.events.recv().unwrap()
+    }
+
+    /// Shuts the log writer down cleanly.
+    fn stop(&mut self) {
+        self.writer = LogWriter::in_memory(Arc::default(), drop).unwrap();
+    }
+
+    /// Returns whether recovery would find all saves.
+    fn is_on_disk(&self, layout: &Layout) -> bool {
+        let found = crate::recovery::examine_complete(layout, &Plain);
+        found.is_ok_and(|it| is_found(&it.storage, &self.script.storage))
     }
 }
 
@@ -98,39 +111,174 @@ fn no_save_is_reported_after_the_log_was_moved() {
     }
 }
 
+/// The paths and the contents of files.
+type Contents = Vec<(PathBuf, Vec<u8>)>;
+
+fn contents(layout: &Layout) -> Contents {
+    let dirs = layout.dirs();
+    let paths = dirs.iter().flat_map(|dir| files::list(dir).unwrap());
+    // The snapshot thread may rename a file meanwhile.
+    let read = |path: PathBuf| fs::read(&path).ok().map(|bytes| (path, bytes));
+    let mut found = Vec::from_iter(paths.filter_map(read));
+    // A change of the metadata comes last, so the server detects it even if this thread pauses.
+    found.sort_by_key(|(path, _)| layout.metadata().contains(path));
+    found
+}
+
+/// A command that deletes or overwrites files. It receives an earlier copy of them.
+type Mistake = fn(&Contents);
+
+fn logs(copy: &Contents) -> impl Iterator<Item = &(PathBuf, Vec<u8>)> {
+    let is_log = |path: &Path| file_name(path).starts_with("log.");
+    copy.iter().filter(move |(path, _)| is_log(path))
+}
+
+fn remove((path, _): &(PathBuf, Vec<u8>)) {
+    fs::remove_file(path).unwrap();
+}
+
+fn empty((path, _): &(PathBuf, Vec<u8>)) {
+    fs::write(path, "").unwrap();
+}
+
+fn copy_back((path, bytes): &(PathBuf, Vec<u8>)) {
+    fs::write(path, bytes).unwrap();
+}
+
+const MISTAKES_WITH_LOGS: [(&str, Mistake); 3] = [
+    ("logs deleted", |copy| logs(copy).for_each(remove)),
+    ("logs emptied", |copy| logs(copy).for_each(empty)),
+    ("logs copied back", |copy| logs(copy).for_each(copy_back)),
+];
+
+const MISTAKES_WITH_ALL_FILES: [(&str, Mistake); 4] = [
+    ("all deleted", |copy| copy.iter().for_each(remove)),
+    ("all emptied", |copy| copy.iter().for_each(empty)),
+    ("all copied back", |copy| copy.iter().for_each(copy_back)),
+    // A preallocated log can have the length of its earlier copy.
+    ("all copied back with the same length", |copy| {
+        for (path, bytes) in copy {
+            let mut bytes = bytes.clone();
+            bytes.resize(path.metadata().unwrap().len() as usize, 0);
+            fs::write(path, bytes).unwrap();
+        }
+    }),
+];
+
+/// Copies the files of a running server, saves `ops`, and makes the mistake. `then` continues, and
+/// returns whether recovery would find all saves.
+fn assert_rewritten(
+    (name, mistake): (&str, Mistake),
+    ops: &[Op],
+    then: impl FnOnce(&Layout, &mut Running) -> bool,
+) {
+    let dir = scratch();
+    let layout = layout(&dir);
+    let mut running = Running::on(&layout);
+    let copy = contents(&layout);
+    for op in ops {
+        assert_matches!(running.save(*op), LogEvent::Saved(1));
+    }
+    mistake(&copy);
+    assert!(then(&layout, &mut running), "{name}");
+}
+
 #[test]
-fn deleted_files_are_written_again_before_a_save_is_reported_or_the_server_stops() {
-    let cases: [&[Op]; 5] = [
-        &[],
+fn corrupt_files_are_written_again_before_a_save_is_reported() {
+    let cases: [&[Op]; 4] = [
         &[Op::Append(1)],
         &[Op::Compact(2, 0), Op::Append(1)],
         &[Op::AcceptEpoch, Op::AdoptEpoch, Op::Append(1)],
         &[Op::TruncateAndAppend(1, 1)],
     ];
-    for ops in cases {
-        for prefix in ["log.", ""] {
-            let dir = scratch();
-            let layout = layout(&dir);
-            let mut running = Running::on(&layout);
-            for path in layout
-                .dirs()
-                .iter()
-                .flat_map(|dir| crate::disk::files::list(dir).unwrap())
-            {
-                if crate::directory::layout::file_name(&path).starts_with(prefix) {
-                    fs::remove_file(path).unwrap();
-                }
+    std::thread::scope(|scope| {
+        for mistake in MISTAKES_WITH_LOGS
+            .into_iter()
+            .chain(MISTAKES_WITH_ALL_FILES)
+        {
+            for ops in cases {
+                scope.spawn(move || {
+                    assert_rewritten(mistake, &[Op::Append(2)], |layout, running| {
+                        for op in ops {
+                            assert_matches!(running.save(*op), LogEvent::Saved(1), "{}", mistake.0);
+                        }
+                        running.is_on_disk(layout)
+                    });
+                });
             }
-            for op in ops {
-                let event = running.save(*op);
-                assert!(matches!(event, LogEvent::Saved(1)), "{ops:?}: {event:?}");
-            }
-            if ops.is_empty() {
-                drop(running.writer);
-            }
-            let found = crate::recovery::examine_complete(&layout, &Plain).unwrap();
-            assert!(is_found(&found.storage, &running.script.storage), "{ops:?}");
         }
+    });
+}
+
+#[test]
+fn corrupt_files_are_written_again_if_no_log_is_open() {
+    // The transactions in the closed log follow the new snapshot.
+    let ops = [Op::Append(2), Op::Compact(2, 0), Op::AcceptEpoch];
+    for mistake in MISTAKES_WITH_ALL_FILES {
+        assert_rewritten(mistake, &ops, |layout, running| {
+            assert_matches!(running.save(Op::Append(1)), LogEvent::Saved(1));
+            running.is_on_disk(layout)
+        });
+    }
+}
+
+#[test]
+fn corrupt_files_are_written_again_when_the_server_stops() {
+    for mistake in MISTAKES_WITH_LOGS
+        .into_iter()
+        .chain(MISTAKES_WITH_ALL_FILES)
+    {
+        assert_rewritten(mistake, &[Op::Append(2)], |layout, running| {
+            running.stop();
+            running.is_on_disk(layout)
+        });
+    }
+}
+
+#[test]
+fn idle_server_writes_corrupt_files_again() {
+    let wait = |layout: &Layout, running: &mut Running| {
+        (0..600).any(|_| {
+            std::thread::sleep(Duration::from_millis(100));
+            running.is_on_disk(layout)
+        })
+    };
+    std::thread::scope(|scope| {
+        for mistake in MISTAKES_WITH_LOGS
+            .into_iter()
+            .chain(MISTAKES_WITH_ALL_FILES)
+        {
+            scope.spawn(move || assert_rewritten(mistake, &[Op::Append(2)], wait));
+        }
+    });
+}
+
+#[test]
+fn idle_server_leaves_replaced_files_unchanged_and_fails_when_it_stops() {
+    let dir = scratch();
+    let layout = layout(&dir);
+    let mut running = Running::on(&layout);
+    let copy = contents(&layout);
+    let replacements = copy.iter().map(|(path, bytes)| {
+        let new = path.with_file_name(format!("new-{}", file_name(path)));
+        fs::write(&new, bytes).unwrap();
+        (new, path)
+    });
+    for (new, path) in Vec::from_iter(replacements) {
+        fs::rename(new, path).unwrap();
+    }
+    // The writer would record this in the metadata.
+    running.writer.set_committed(Zxid(u64::MAX));
+    let has_alarm = (0..600).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        running.writer.file_problem().is_some()
+    });
+    assert!(has_alarm);
+    running.stop();
+    let last = running.events.try_recv();
+    assert_matches!(last, Ok(LogEvent::Failed(StorageError::Moved { .. })));
+    for (path, bytes) in copy {
+        assert!(fs::read(&path).unwrap() == bytes, "{}", path.display());
     }
 }
 
@@ -179,7 +327,7 @@ fn idle_server_reports_a_directory_until_it_is_put_back() {
         |_, path| fs::create_dir(path).unwrap(),
         |original, path| {
             fs::create_dir(path).unwrap();
-            for file in crate::disk::files::list(original).unwrap() {
+            for file in files::list(original).unwrap() {
                 fs::copy(&file, path.join(file.file_name().unwrap())).unwrap();
             }
         },
