@@ -44,9 +44,9 @@ Counts = namedtuple("Counts", "system_calls wake_ups datagrams")
 # wake-ups of a write have no budget, because they depend on the scheduler and the number of cores.
 BUDGETS = {
     "one idle second of 3 voters": Counts(500, 150, 120),  # 225, 55 and 52
-    "one write at the leader": Counts(54, math.inf, 7),  # 45 and 6
-    "one write at a follower": Counts(58, math.inf, 8),  # 49 and 7
-    ORDINARY: Counts(57, math.inf, 8),  # 47 and 6.7
+    "one write at the leader": Counts(63, math.inf, 7),  # 54 and 6
+    "one write at a follower": Counts(67, math.inf, 8),  # 58 and 7
+    ORDINARY: Counts(66, math.inf, 8),  # 56 and 6.7
 }
 
 

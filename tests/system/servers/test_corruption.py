@@ -128,8 +128,14 @@ def test_idle_servers_are_not_healthy_without_their_directories(servers):
 @pytest.mark.parametrize("is_idle", [False, True], ids=["writing", "idle"])
 @pytest.mark.parametrize(
     "command",
-    ["rm {files}/log.* {files}/snap*", "rm {files}/*", "cp {copy}/* {files}", "truncate -s0 {log}"],
-    ids=["no-logs", "no-files", "old-files", "empty-log"],
+    [
+        pytest.param("rm {files}/log.* {files}/snap*", id="no-logs"),
+        pytest.param("rm {files}/*meta", id="no-metadata"),
+        pytest.param("rm {files}/*", id="no-files"),
+        pytest.param("truncate -s0 {log}", id="empty-log"),
+        pytest.param("cp {copy}/* {files}", id="overwritten"),
+        pytest.param("tar -C {copy} -c . | tar -C {files} -x", id="replaced"),
+    ],
 )
 def test_all_servers_rewrite_the_files_that_a_command_has_changed(servers, command, is_idle):
     servers.wait_serving()

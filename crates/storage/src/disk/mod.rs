@@ -149,6 +149,12 @@ impl Disk {
         Ok(())
     }
 
+    /// Fails if one of the pinned directories was moved or replaced.
+    pub(crate) fn check_dirs(&self) -> Result<(), StorageError> {
+        let mut pinned_dirs = self.pinned_dirs.iter();
+        self.if_real(|| pinned_dirs.try_for_each(|(dir, opened)| ensure_same_file(dir, opened)))
+    }
+
     /// Fails if the directory that contains `file` was moved or replaced since it was pinned.
     pub(crate) fn check_pinned(&self, file: &Path) -> Result<(), StorageError> {
         let mut pinned_dirs = self.pinned_dirs.iter();

@@ -37,7 +37,6 @@
 use crate::directory::aside::copy_aside;
 use crate::directory::layout::{Layout, file_name};
 use crate::disk::Disk;
-use crate::disk::files;
 use crate::error::StorageError;
 use crate::log::diff::{LogChange, diff};
 use crate::log::format::{Codec, Predecessor, append_record};
@@ -52,6 +51,7 @@ use crate::snapshots;
 use keepright_types::Zxid;
 use keepright_zab::lineage::HistoryId;
 use keepright_zab::{DiskState, Entry, History, Payload, Snapshot, Storage};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -69,11 +69,11 @@ pub(crate) struct Store<P: Payload, C> {
     /// The names of the corrupt files that recovery has found. A repair keeps them aside.
     pub(crate) corrupt: Vec<String>,
     /// A durable file with the snapshot of the next replacement. Only a restore has one.
-    pub(crate) prepared_snapshot: Option<std::path::PathBuf>,
+    pub(crate) prepared_snapshot: Option<PathBuf>,
     /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
-    /// Whether another process has deleted or shortened the open log.
+    /// Whether another process has deleted, replaced or shortened the open log.
     is_log_corrupt: bool,
     /// Encoded records that are not yet written to the file.
     buffer: Vec<u8>,
@@ -310,14 +310,14 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.metadata.advance(&self.disk, self.end)
     }
 
-    /// Requests a rewrite if the open log was deleted, and returns any other error. If the
-    /// log, the metadata or a directory was *replaced*, the new files must stay as they are.
+    /// Requests a rewrite if the open log was deleted or replaced, and returns any other error. If a
+    /// *directory* was replaced, the new one must stay as it is.
     fn on_log_error(&mut self, error: StorageError) -> Result<(), StorageError> {
-        let is_deleted = |log: &Segment| matches!(&error, StorageError::Moved { path } if *path == log.path && !files::exists(path));
-        if !self.log.as_ref().is_some_and(is_deleted) {
-            return Err(error);
+        match (&error, &self.log) {
+            (StorageError::Moved { path }, Some(log)) if *path == log.path => {}
+            _ => return Err(error),
         }
-        self.metadata.ensure_not_replaced(&self.disk)?;
+        self.disk.check_dirs()?;
         self.log = None;
         self.is_log_corrupt = true;
         self.buffer.clear();
@@ -328,23 +328,37 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.metadata.commit(&self.disk, next)
     }
 
-    /// Returns whether another process has deleted or overwritten an open file. No save may then be
-    /// reported until the files are [rewritten](crate::scrub::rewrite_corrupt_files).
+    /// Returns whether another process has changed an open file. No save may then be reported before
+    /// a [`Self::rewrite`].
     pub(crate) fn needs_rewrite(&self) -> bool {
         // Until the peers have repaired the history, the files have records that memory lacks.
         (self.is_log_corrupt || self.metadata.is_corrupt) && self.saved.corruption.is_none()
     }
 
-    /// Resets [`Self::needs_rewrite`] before a repair.
-    pub(crate) fn begin_rewrite(&mut self) {
+    /// Replaces all files with the saved state. It reuses none of them, because a file with valid
+    /// checksums may come from another history. Call it after a flush, and when no snapshot write
+    /// is in flight.
+    pub(crate) fn rewrite(&mut self) -> Result<(), StorageError> {
+        self.log = None;
+        self.snapshot_due = None;
+        self.metadata.rewrite(&self.layout, &self.disk)?;
         self.is_log_corrupt = false;
         self.metadata.is_corrupt = false;
+        // Earlier files remain for reads of the past. The others may be an operator's only copy.
+        let snapshot = self.saved.history.snapshot().zxid;
+        let files = [self.layout.list_logs()?, self.layout.list_snapshots()?].concat();
+        let is_replaced = |(zxid, path): &&(Zxid, PathBuf)| {
+            *zxid > snapshot || *path == self.layout.snapshot(snapshot)
+        };
+        let replaced = files.iter().filter(is_replaced);
+        self.corrupt = replaced.map(|(_, path)| file_name(path)).collect();
+        self.repair(self.saved.clone())
     }
 
-    /// Checks all open files without a write to them. Fails if one was replaced, and otherwise
-    /// updates [`Self::needs_rewrite`].
+    /// Checks all open files without a write to them. Fails if a directory was replaced, and
+    /// otherwise updates [`Self::needs_rewrite`].
     pub(crate) fn check_files(&mut self) -> Result<(), StorageError> {
-        self.metadata.ensure_not_replaced(&self.disk)?;
+        self.disk.check_dirs()?;
         self.check_log()?;
         self.metadata.check_copies();
         Ok(())
@@ -491,7 +505,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Replaces a corrupt state with `next` in one atomic step.
+    /// Replaces corrupt files with `next` in one atomic step.
     fn repair(&mut self, next: Storage<P>) -> Result<(), StorageError> {
         let snapshot = next.history.snapshot();
         let corrupt = std::mem::take(&mut self.corrupt);

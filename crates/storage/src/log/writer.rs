@@ -96,9 +96,7 @@ where
             scrubber: None,
             scan: Some(Box::new(move |pace| {
                 // The files of another directory would look corrupt.
-                for path in layout.metadata() {
-                    disk.check_pinned(&path)?;
-                }
+                disk.check_dirs()?;
                 scrub::scan(&layout, &codec, &mut last_retired, pace)
             })),
             scrub,
@@ -289,8 +287,6 @@ fn next<P: Payload, C: Codec<P>>(
             Ok(save) => return Some(save),
             Err(RecvTimeoutError::Disconnected) => return None,
             Err(RecvTimeoutError::Timeout) if is_recorded => {}
-            // Files that have replaced the open ones must stay as they are.
-            Err(RecvTimeoutError::Timeout) if store.check_files().is_err() => {}
             Err(RecvTimeoutError::Timeout) => log_end_failure(store.commit_end()),
         }
         // The last transactions may still become committed.

@@ -31,8 +31,8 @@ pub(crate) struct MetadataFile {
     failed: Option<usize>,
     /// The text that each copy must have. It is empty if that text is unknown.
     written: [Vec<u8>; 2],
-    /// Whether another process has changed or deleted a copy. A command that does this usually
-    /// changes the other files too, so the log writer then checks all of them.
+    /// Whether another process has changed, replaced or deleted a copy. A command that does this
+    /// usually changes the other files too, so the log writer then rewrites all of them.
     pub(crate) is_corrupt: bool,
 }
 
@@ -110,20 +110,7 @@ impl MetadataFile {
         (&self.content, self.are_copies_equal, self.failed)
     }
 
-    /// Fails if a copy or its directory was replaced. A copy may be missing.
-    pub(crate) fn ensure_not_replaced(&self, disk: &Disk) -> Result<(), StorageError> {
-        for (file, path) in self.files.iter().zip(&self.paths) {
-            disk.check_pinned(path)?;
-            if let Err(error) = file.ensure_at(path)
-                && files::exists(path)
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    /// Sets [`Self::is_corrupt`] if a copy is missing, or differs from its last write.
+    /// Sets [`Self::is_corrupt`] if a copy is missing or replaced, or differs from its last write.
     pub(crate) fn check_copies(&mut self) {
         self.check_copy(WITH_LOGS);
         self.check_copy(WITH_SNAPSHOTS);
@@ -192,9 +179,9 @@ impl MetadataFile {
         self.content.end = end;
         self.are_copies_equal = false;
         let head = encode_head(end, &self.body);
+        self.check_copy(WITH_LOGS);
+        self.written[WITH_LOGS].clear();
         let file = &self.files[WITH_LOGS];
-        let written = std::mem::take(&mut self.written[WITH_LOGS]);
-        self.is_corrupt |= file.differs_from(&written);
         disk.write_at(file, &self.paths[WITH_LOGS], 0, head.as_bytes())?;
         self.written[WITH_LOGS] = (head + &self.body).into_bytes();
         Ok(())

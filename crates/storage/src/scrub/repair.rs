@@ -31,9 +31,8 @@ const QUIET_TIME: Duration = Duration::from_millis(250);
 /// The longest wait for that command, as a multiple of [`QUIET_TIME`].
 const MAX_QUIET_CHECKS: usize = 120;
 
-/// If another process has deleted or overwritten an open file, writes all corrupt files again. The
-/// log writer runs this repair itself, because it must not report a save that recovery would not
-/// find.
+/// If another process has changed an open file, writes all files again. The log writer runs this
+/// repair itself, because it must not report a save that recovery would not find.
 pub(crate) fn rewrite_corrupt_files<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     shared: &Shared,
@@ -42,21 +41,18 @@ pub(crate) fn rewrite_corrupt_files<P: Payload, C: Codec<P>>(
     if !store.needs_rewrite() {
         return Ok(());
     }
-    tracing::error!(
-        data_dir = %store.layout.data_dir.display(),
-        hint = "stop the server before you change its files",
-        "open files were deleted or overwritten; rewriting them from memory"
+    let problem = format!(
+        "the open files in {} have changed; stop a server before you change its files",
+        store.layout.data_dir.display()
     );
     wait_for_snapshots();
     let mut attempt = || {
         wait_until_unchanged(&store.layout);
-        repair_metadata(store, shared)?;
-        // That check accepts a copy with an earlier durable end, which this also corrects.
-        store.metadata.rewrite(&store.layout, &store.disk)?;
-        store.begin_rewrite();
-        Repair::new(store, Findings::default()).try_run(shared)
+        store.rewrite()
     };
-    (1..MAX_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+    shared.repair(&[problem], &mut || {
+        (1..MAX_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+    })
 }
 
 /// Waits until no other process changes the files. A command such as `cp` could otherwise overwrite
@@ -119,19 +115,18 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
             return None;
         }
         log_failure(repair_metadata(store, shared));
-        (!suspicions.problems().is_empty()).then(|| Self::new(store, suspicions))
-    }
-
-    fn new(store: &mut Store<P, C>, suspicions: Findings) -> Self {
+        if suspicions.problems().is_empty() || store.needs_rewrite() {
+            return None;
+        }
         store.close_log();
-        Self {
+        Some(Self {
             layout: store.layout.clone(),
             codec: store.codec.clone(),
             disk: store.disk.clone(),
             metadata: store.metadata.content().clone(),
             history: store.saved().history.clone(),
             suspicions,
-        }
+        })
     }
 
     /// Confirms the suspicions, and repairs the corruption. Logs a failure.

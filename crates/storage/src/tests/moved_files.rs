@@ -60,8 +60,8 @@ impl Running {
 type Change = fn(&Layout);
 
 #[test]
-fn no_save_is_reported_after_the_log_was_moved() {
-    let changes: [(&str, Change); 5] = [
+fn no_save_is_reported_after_the_directory_was_moved() {
+    let changes: [(&str, Change); 3] = [
         ("moved", |layout| {
             fs::rename(layout.logs(), layout.log_dir.join("elsewhere")).unwrap();
         }),
@@ -72,19 +72,6 @@ fn no_save_is_reported_after_the_log_was_moved() {
         ("removed and recreated", |layout| {
             fs::remove_dir_all(layout.logs()).unwrap();
             fs::create_dir(layout.logs()).unwrap();
-        }),
-        ("the files are replaced by those of a backup", |layout| {
-            fs::remove_file(layout.list_logs().unwrap().pop().unwrap().1).unwrap();
-            for path in layout.metadata() {
-                fs::copy(&path, layout.incoming()).unwrap();
-                fs::rename(layout.incoming(), path).unwrap();
-            }
-        }),
-        ("only the log file is replaced", |layout| {
-            let (_, file) = layout.list_logs().unwrap().pop().unwrap();
-            let bytes = fs::read(&file).unwrap();
-            fs::remove_file(&file).unwrap();
-            fs::write(&file, bytes).unwrap();
         }),
     ];
     for (name, change) in changes {
@@ -145,13 +132,26 @@ fn copy_back((path, bytes): &(PathBuf, Vec<u8>)) {
     fs::write(path, bytes).unwrap();
 }
 
-const MISTAKES_WITH_LOGS: [(&str, Mistake); 3] = [
+/// Puts a new file in the place of the old one, as `tar` and `rsync` do.
+fn replace((path, bytes): &(PathBuf, Vec<u8>)) {
+    let new = path.with_file_name("new");
+    fs::write(&new, bytes).unwrap();
+    fs::rename(new, path).unwrap();
+}
+
+const MISTAKES_WITH_LOGS: [(&str, Mistake); 4] = [
+    ("logs replaced", |copy| logs(copy).for_each(replace)),
     ("logs deleted", |copy| logs(copy).for_each(remove)),
     ("logs emptied", |copy| logs(copy).for_each(empty)),
     ("logs copied back", |copy| logs(copy).for_each(copy_back)),
 ];
 
-const MISTAKES_WITH_ALL_FILES: [(&str, Mistake); 4] = [
+const MISTAKES_WITH_ALL_FILES: [(&str, Mistake); 6] = [
+    ("all replaced", |copy| copy.iter().for_each(replace)),
+    ("metadata deleted", |copy| {
+        let is_metadata = |(path, _): &&(PathBuf, _)| file_name(path).ends_with("meta");
+        copy.iter().filter(is_metadata).for_each(remove);
+    }),
     ("all deleted", |copy| copy.iter().for_each(remove)),
     ("all emptied", |copy| copy.iter().for_each(empty)),
     ("all copied back", |copy| copy.iter().for_each(copy_back)),
@@ -254,31 +254,49 @@ fn idle_server_writes_corrupt_files_again() {
 }
 
 #[test]
-fn idle_server_leaves_replaced_files_unchanged_and_fails_when_it_stops() {
+fn server_fails_if_it_stops_without_its_directory() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut running = Running::on(&layout);
-    let copy = contents(&layout);
-    let replacements = copy.iter().map(|(path, bytes)| {
-        let new = path.with_file_name(format!("new-{}", file_name(path)));
-        fs::write(&new, bytes).unwrap();
-        (new, path)
-    });
-    for (new, path) in Vec::from_iter(replacements) {
-        fs::rename(new, path).unwrap();
-    }
-    // The writer would record this in the metadata.
-    running.writer.set_committed(Zxid(u64::MAX));
-    let has_alarm = (0..600).any(|_| {
-        std::thread::sleep(Duration::from_millis(100));
-        running.writer.file_problem().is_some()
-    });
-    assert!(has_alarm);
+    fs::rename(layout.snapshots(), dir.path().join("elsewhere")).unwrap();
     running.stop();
     let last = running.events.try_recv();
     assert_matches!(last, Ok(LogEvent::Failed(StorageError::Moved { .. })));
-    for (path, bytes) in copy {
-        assert!(fs::read(&path).unwrap() == bytes, "{}", path.display());
+}
+
+#[test]
+fn files_of_another_history_do_not_survive_a_rewrite() {
+    // The other snapshot lies at or after the end of the running server's history.
+    for count in [4, 9] {
+        let other_dir = scratch();
+        let other = layout(&other_dir);
+        let mut running = Running::on(&other);
+        running.script.txn += 100;
+        for op in [Op::Append(9), Op::Compact(count, 0)] {
+            assert_matches!(running.save(op), LogEvent::Saved(1));
+        }
+        running.stop();
+
+        let dir = scratch();
+        let layout = layout(&dir);
+        let mut running = Running::on(&layout);
+        for (path, bytes) in contents(&other) {
+            let name = path.strip_prefix(other_dir.path()).unwrap();
+            fs::write(dir.path().join(name), bytes).unwrap();
+        }
+        assert_matches!(running.save(Op::Append(1)), LogEvent::Saved(1));
+        assert!(running.is_on_disk(&layout), "{count}");
+    }
+}
+
+#[test]
+fn truncated_transactions_do_not_return_with_an_earlier_copy() {
+    let ops = [Op::AcceptEpoch, Op::AdoptEpoch, Op::TruncateAndAppend(2, 1)];
+    for mistake in MISTAKES_WITH_ALL_FILES {
+        assert_rewritten(mistake, &ops, |layout, running| {
+            assert_matches!(running.save(Op::Append(1)), LogEvent::Saved(1));
+            running.is_on_disk(layout)
+        });
     }
 }
 
@@ -298,9 +316,11 @@ fn nothing_is_written_to_a_replaced_data_directory() {
     let mut running = Running::on(&layout);
     fs::rename(layout.snapshots(), layout.data_dir.join("elsewhere")).unwrap();
     fs::create_dir(layout.snapshots()).unwrap();
-    // No save depends on the snapshot, so the log writer continues.
-    assert_matches!(running.save(Op::Compact(2, 0)), LogEvent::Saved(1));
-    let failed = running.save(Op::AcceptEpoch);
+    let mut failed = running.save(Op::Compact(2, 0));
+    // No save depends on the snapshot, so the log writer may continue.
+    if matches!(failed, LogEvent::Saved(1)) {
+        failed = running.save(Op::AcceptEpoch);
+    }
     assert_matches!(failed, LogEvent::Failed(StorageError::Moved { .. }));
     drop(running);
     let left: Vec<_> = fs::read_dir(layout.snapshots()).unwrap().collect();
