@@ -258,6 +258,30 @@ def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
 
 
 @pytest.mark.namespaces
+def test_a_deleted_log_is_rewritten_without_space_for_a_snapshot(keepright):
+    servers = Ensemble(keepright, 1, ["admission.diskBytes=0", "scrub.bytesPerSecond=0"])
+    folder = Path(servers.home(1), "version-2")
+    folder.mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=32m", "data", folder], check=True)
+    with servers.running():
+        with connected(servers.hosts) as client:
+            for number in range(8):
+                client.create(f"/large{number}", os.urandom(500_000))
+        # This writes a snapshot, so only the later transactions need a log.
+        password = Path(servers.home(1), "keepright.auth")
+        assert tool(servers, "purge-history", "--server", servers.hosts, "--auth", password)[0] == 0
+        fill(servers, 3)
+        ballast = folder / "ballast"
+        ballast.write_bytes(bytes(shutil.disk_usage(folder).free - 2_000_000))
+        files(servers, 1, "log")[-1].unlink()
+        assert_all_show(servers, 3)
+        servers.kill(1)
+        ballast.unlink()
+        servers.start(1)
+        assert_all_show(servers, 3)
+
+
+@pytest.mark.namespaces
 @pytest.mark.parametrize("settings", [[], ["snapCount=20", "autopurge.purgeInterval=1"]])
 def test_a_server_restarts_after_its_disk_was_full(keepright, settings):
     """The space comes from obsolete files, or from an operator who frees less than one log."""

@@ -74,7 +74,7 @@ pub(crate) struct Store<P: Payload, C> {
     end: Zxid,
     log: Option<Segment>,
     /// Whether another process has deleted, replaced or shortened the open log.
-    is_log_corrupt: bool,
+    is_log_changed: bool,
     /// Encoded records that are not yet written to the file.
     buffer: Vec<u8>,
     /// A new snapshot of the history that [`Self::snapshot_due`] has not yet returned.
@@ -113,7 +113,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             prepared_snapshot: None,
             committed: Arc::default(),
             log: None,
-            is_log_corrupt: false,
+            is_log_changed: false,
             buffer: Vec::new(),
             snapshot_due: None,
             outdated: None,
@@ -319,7 +319,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         }
         self.disk.check_dirs()?;
         self.log = None;
-        self.is_log_corrupt = true;
+        self.is_log_changed = true;
         self.buffer.clear();
         let next = Metadata {
             end: self.end,
@@ -332,7 +332,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     /// a [`Self::rewrite`].
     pub(crate) fn needs_rewrite(&self) -> bool {
         // Until the peers have repaired the history, the files have records that memory lacks.
-        (self.is_log_corrupt || self.metadata.is_corrupt) && self.saved.corruption.is_none()
+        (self.is_log_changed || self.metadata.is_changed) && self.saved.corruption.is_none()
     }
 
     /// Replaces all files with the saved state. It reuses none of them, because a file with valid
@@ -340,10 +340,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     /// is in flight.
     pub(crate) fn rewrite(&mut self) -> Result<(), StorageError> {
         self.log = None;
-        self.snapshot_due = None;
         self.metadata.rewrite(&self.layout, &self.disk)?;
-        self.is_log_corrupt = false;
-        self.metadata.is_corrupt = false;
+        self.is_log_changed = false;
+        self.metadata.is_changed = false;
         // Earlier files remain for reads of the past. The others may be an operator's only copy.
         let snapshot = self.saved.history.snapshot().zxid;
         let files = [self.layout.list_logs()?, self.layout.list_snapshots()?].concat();
@@ -352,7 +351,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         };
         let replaced = files.iter().filter(is_replaced);
         self.corrupt = replaced.map(|(_, path)| file_name(path)).collect();
-        self.repair(self.saved.clone())
+        self.repair(self.saved.clone())?;
+        self.snapshot_due = None;
+        Ok(())
     }
 
     /// Checks all open files without a write to them. Fails if a directory was replaced, and
@@ -366,7 +367,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Checks the open log, as a write and its flush do.
     fn check_log(&mut self) -> Result<(), StorageError> {
-        self.is_log_corrupt |= self.log.as_ref().is_some_and(Segment::is_shortened);
+        self.is_log_changed |= self.log.as_ref().is_some_and(Segment::is_shortened);
         let checked = self
             .log
             .iter()
@@ -435,7 +436,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if let Some(log) = &mut self.log
             && !self.buffer.is_empty()
         {
-            self.is_log_corrupt |= log.is_shortened();
+            self.is_log_changed |= log.is_shortened();
             log.append(&self.disk, &self.buffer)?;
             self.written_bytes += self.buffer.len() as u64;
             self.buffer.clear();

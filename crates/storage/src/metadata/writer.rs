@@ -33,7 +33,7 @@ pub(crate) struct MetadataFile {
     written: [Vec<u8>; 2],
     /// Whether another process has changed, replaced or deleted a copy. A command that does this
     /// usually changes the other files too, so the log writer then rewrites all of them.
-    pub(crate) is_corrupt: bool,
+    pub(crate) is_changed: bool,
 }
 
 impl MetadataFile {
@@ -87,7 +87,7 @@ impl MetadataFile {
             are_copies_equal: true,
             failed: None,
             written: Default::default(),
-            is_corrupt: false,
+            is_changed: false,
         };
         let order = [first, 1 - first];
         if file.paths.iter().any(|path| files::exists(path)) {
@@ -110,21 +110,25 @@ impl MetadataFile {
         (&self.content, self.are_copies_equal, self.failed)
     }
 
-    /// Sets [`Self::is_corrupt`] if a copy is missing or replaced, or differs from its last write.
+    /// Sets [`Self::is_changed`] if another process has changed a copy since its last write.
     pub(crate) fn check_copies(&mut self) {
         self.check_copy(WITH_LOGS);
         self.check_copy(WITH_SNAPSHOTS);
     }
 
-    /// Like [`Self::check_copies`], but for one copy. The next write would hide the change.
+    /// Checks one copy. Call this before each write to it, which would hide a change.
     fn check_copy(&mut self, index: usize) {
         let file = &self.files[index];
         let written = &self.written[index];
-        let is_gone = || {
-            let found = file.ensure_at(&self.paths[index]);
-            matches!(found, Err(StorageError::Moved { .. }))
+        let path = &self.paths[index];
+        let is_gone = || matches!(file.ensure_at(path), Err(StorageError::Moved { .. }));
+        // A wrong checksum comes from the disk, so it does not concern the other files.
+        let is_overwritten = || {
+            let is_valid = |bytes: &[u8]| !matches!(Metadata::decode(path, bytes), Ok(None));
+            file.differs_from(written)
+                && files::read(path).is_ok_and(|it| it.is_empty() || is_valid(&it))
         };
-        self.is_corrupt |= !written.is_empty() && (is_gone() || file.differs_from(written));
+        self.is_changed |= !written.is_empty() && (is_gone() || is_overwritten());
     }
 
     /// Makes `next` durable in both copies.

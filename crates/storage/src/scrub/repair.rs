@@ -48,7 +48,15 @@ pub(crate) fn rewrite_corrupt_files<P: Payload, C: Codec<P>>(
     wait_for_snapshots();
     let mut attempt = || {
         wait_until_unchanged(&store.layout);
-        store.rewrite()
+        match store.rewrite() {
+            // An exit would lose the data that only memory has. The scrubber's repair needs less
+            // space, because it keeps the files that have valid checksums.
+            Err(error) if error.is_disk_full() && !store.metadata.content().is_replacing => {
+                store.disk.remove(&store.layout.incoming())?;
+                Repair::new(store, Findings::default()).try_run(shared)
+            }
+            result => result,
+        }
     };
     shared.repair(&[problem], &mut || {
         (1..MAX_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
@@ -115,18 +123,20 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
             return None;
         }
         log_failure(repair_metadata(store, shared));
-        if suspicions.problems().is_empty() || store.needs_rewrite() {
-            return None;
-        }
+        let is_needed = !suspicions.problems().is_empty() && !store.needs_rewrite();
+        is_needed.then(|| Self::new(store, suspicions))
+    }
+
+    fn new(store: &mut Store<P, C>, suspicions: Findings) -> Self {
         store.close_log();
-        Some(Self {
+        Self {
             layout: store.layout.clone(),
             codec: store.codec.clone(),
             disk: store.disk.clone(),
             metadata: store.metadata.content().clone(),
             history: store.saved().history.clone(),
             suspicions,
-        })
+        }
     }
 
     /// Confirms the suspicions, and repairs the corruption. Logs a failure.

@@ -4,6 +4,7 @@
 use super::*;
 use crate::directory::layout::file_name;
 use crate::disk::{files, identity};
+use keepright_platform::fs::FileExt;
 use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -251,6 +252,25 @@ fn idle_server_writes_corrupt_files_again() {
             scope.spawn(move || assert_rewritten(mistake, &[Op::Append(2)], wait));
         }
     });
+}
+
+#[test]
+fn flipped_bit_in_the_metadata_leaves_the_other_files_in_place() {
+    for index in 0..2 {
+        let dir = scratch();
+        let layout = layout(&dir);
+        let mut running = Running::on(&layout);
+        assert_matches!(running.save(Op::Compact(2, 0)), LogEvent::Saved(1));
+        let path = &layout.metadata()[index];
+        let file = fs::File::options().write(true).open(path).unwrap();
+        file.write_all_at(b"?", 60).unwrap();
+        for op in [Op::Append(1), Op::AcceptEpoch] {
+            assert_matches!(running.save(op), LogEvent::Saved(1));
+        }
+        running.stop();
+        assert!(running.is_on_disk(&layout));
+        assert_eq!(layout.list_snapshots().unwrap().len(), 2);
+    }
 }
 
 #[test]
