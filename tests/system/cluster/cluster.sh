@@ -23,7 +23,7 @@ retry() {
 daemon() { "$@" >"$CLUSTER/log/$1.log" 2>&1 & }
 
 install_tools() {
-    for name in buildah network; do python3 tests/system/harness/packages.py debian $name; done
+    for name in buildah image network; do python3 tests/system/harness/packages.py debian $name; done
     [ ! -e "$TOOLS/bin/ip6tables-restore" ] || return 0
     mkdir -p "$TOOLS/bin" && cd "$TOOLS"
     micromamba create -q -y -p "$TOOLS/conda" -c conda-forge kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 \
@@ -38,7 +38,6 @@ build_images() {
     local work=$CLUSTER/images binary=${KEEPRIGHT:-target/release/keepright}
     mkdir -p "$work"/{build/empty,build/out/doc,keepright/libraries,pause}
     strip -o "$work/build/out/keepright" "$binary"
-    apt-get install -qq -y --no-install-recommends busybox curl netcat-openbsd
     deploy/image/tools.sh "$work/tools/tools"
     for library in $(ldd "$binary" | grep -o '/[^ ]*'); do cp -L --parents "$library" "$work/keepright/libraries"; done
     { sed -n '/^FROM scratch/,$ p' deploy/Dockerfile; echo 'COPY libraries /'; } >"$work/keepright/Dockerfile"
